@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -29,47 +30,87 @@ func StoreData(ctx context.Context, control weirv1.ControlClient, names []string
 func StoreDataWithWarnings(ctx context.Context, control weirv1.ControlClient, names []string, progress Progress) (
 	_ *weirv1.NamedVersion, warnings []string, err error,
 ) {
-	return storeData(ctx, control, names, progress, false)
+	list, err := listData(ctx, names)
+	if err != nil {
+		return nil, nil, err
+	}
+	version, err := storeFiles(ctx, control, list.dir, list.files, progress)
+	return version, append(list.warnings, list.partial...), err
 }
 
 // StoreAppendix uploads files for AddVersionRequest.Append, and returns the value of that field. Unlike StoreData, it
-// keeps the key=value directories that directly contain the files, so that a single partition can be appended.
+// keeps the key=value directories that directly contain the files, so that a single partition can be appended. A partition
+// whose directory is named replaces the dataset's files in that partition.
 func StoreAppendix(ctx context.Context, control weirv1.ControlClient, names []string, progress Progress) (value string, warnings []string, err error) {
-	version, warnings, err := storeData(ctx, control, names, progress, true)
-	return version.GetValue(), warnings, err
+	list, err := listData(ctx, names)
+	if err != nil {
+		return "", nil, err
+	}
+	for isPartition(list.dir) {
+		list.dir = filepath.Dir(list.dir)
+	}
+	version, err := storeFiles(ctx, control, list.dir, list.files, progress)
+	if err != nil {
+		return "", nil, err
+	}
+	var appendix cas.Appendix
+	if err := json.Unmarshal([]byte(version.Value), &appendix); err != nil {
+		return "", nil, err
+	}
+	for _, partition := range list.partitions {
+		appendix.Partitions = append(appendix.Partitions, strings.Join(source.Relative(list.dir, partition), "/"))
+	}
+	encoded, err := json.Marshal(appendix)
+	return string(encoded), list.warnings, err
 }
 
-func storeData(ctx context.Context, control weirv1.ControlClient, names []string, progress Progress, keepPartitions bool) (
-	_ *weirv1.NamedVersion, warnings []string, err error,
-) {
-	var files []*weirv1.InputFile
+func isPartition(dir string) bool { return strings.Index(filepath.Base(dir), "=") > 0 }
+
+// dataList holds the files of a dataset version.
+type dataList struct {
+	// dir contains all files.
+	dir   string
+	files []*weirv1.InputFile
+	// partitions are the key=value directories that are listed whole, and not just by some of their files.
+	partitions []string
+	// warnings list the files that were skipped, and partial the directories of which only the table is stored.
+	warnings, partial []string
+}
+
+func listData(ctx context.Context, names []string) (list dataList, err error) {
 	var roots []string
 	for _, name := range names {
 		if bucket.IsURL(name) {
-			return nil, nil, fmt.Errorf("%s: files in a bucket can change, so they cannot be registered as a dataset; "+
+			return list, fmt.Errorf("%s: files in a bucket can change, so they cannot be registered as a dataset; "+
 				"declare the URL as a workflow input of type 'file'", name)
 		}
 		absPath, found, listing, err := listFiles(ctx, ".", name, nil, nil)
 		if err := cmp.Or(err, listing.Unsupported); err != nil {
-			return nil, nil, err
+			return list, err
 		}
 		root := found[0].GetPath() // The loop climbs to the top-level entry of the named directory.
 		for range len(source.Relative(absPath, root)) - 1 {
 			root = filepath.Dir(root)
 		}
-		files = append(files, found...)
-		warnings = append(warnings, listing.Warnings...)
-		if !keepPartitions {
-			warnings = append(warnings, partialDirectoryWarnings(ctx, absPath, found)...)
-		}
+		list.files = append(list.files, found...)
+		list.partitions = append(list.partitions, wholePartitions(absPath, found)...)
+		list.warnings = append(list.warnings, listing.Warnings...)
+		list.partial = append(list.partial, partialDirectoryWarnings(ctx, absPath, found)...)
 		roots = append(roots, root)
 	}
-	dir := source.CommonDirectory(roots)
-	for keepPartitions && strings.Index(filepath.Base(dir), "=") > 0 {
-		dir = filepath.Dir(dir)
+	list.dir = source.CommonDirectory(roots)
+	return list, nil
+}
+
+// wholePartitions returns the key=value directories of the files that a path or a glob has matched by one of their directories.
+func wholePartitions(pattern string, files []*weirv1.InputFile) (partitions []string) {
+	for _, file := range files {
+		matchesFile, _ := filepath.Match(pattern, file.GetPath())
+		if dir := filepath.Dir(file.GetPath()); isPartition(dir) && !matchesFile && pattern != file.GetPath() {
+			partitions = append(partitions, dir)
+		}
 	}
-	version, err := storeFiles(ctx, control, dir, files, progress)
-	return version, warnings, err
+	return slices.Compact(partitions)
 }
 
 // storeFiles uploads files under dir as a dataset version: a single file as it is, several as an archive.

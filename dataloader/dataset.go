@@ -31,6 +31,8 @@ type Dataset struct {
 	Selection *Selection `json:"selection,omitempty"`
 	// Training marks a training set that has no Selection, because the test set has separate files; see IsTrainingSet.
 	Training bool `json:"training,omitempty"`
+	// Partial marks files that were named one by one or by a glob, so that their directory may have others.
+	Partial bool `json:"partial,omitempty"`
 	// Records is the number of selected records.
 	Records int `json:"records"`
 	// BadRecords is the number of invalid records that may be skipped. Skipped records are not numbered.

@@ -29,6 +29,8 @@ type Description struct {
 	Edition edition.Edition
 	// Files are the files to read. If a file has a SHA256, its content must match. Bytes is ignored.
 	Files []File
+	// Ordered means that the records are numbered in the order of Files, and not in that of the files' names.
+	Ordered bool
 	// Test lists the files of a separate test set. If it is set, Holdout is ignored, and HoldOut applies only to the
 	// validation set.
 	Test []File
@@ -219,7 +221,7 @@ func openSplitter(ctx context.Context, open Opener, d Description, numericLabels
 	if err = cmp.Or(err, checkElapsed(categories, d.Edition)); err != nil {
 		return nil, err
 	}
-	files, err := sortFiles(d.Files, d.Edition)
+	files, err := d.orderedFiles()
 	if err != nil {
 		return nil, err
 	}

@@ -24,6 +24,14 @@ func sortFiles(files []File, e edition.Edition) ([]File, error) {
 	return joinLabels(files)
 }
 
+// orderedFiles returns Files in the order in which their records are numbered.
+func (d Description) orderedFiles() ([]File, error) {
+	if d.Ordered {
+		return joinLabels(slices.Clone(d.Files))
+	}
+	return sortFiles(d.Files, d.Edition)
+}
+
 // commonFormat returns the format of the files, or an error if they differ.
 func commonFormat(files []File) (string, error) {
 	first, err := files[0].format()

@@ -26,6 +26,33 @@ func (d Dataset) Fingerprints(ctx context.Context, open Opener, ignored []string
 	return b.fingerprints(ctx, open, ignored, visit)
 }
 
+// LeadingFingerprints is Fingerprints for the first n records of the dataset.
+func (d Dataset) LeadingFingerprints(ctx context.Context, open Opener, ignored []string, n int, visit func(fingerprint uint64)) error {
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	remaining := n
+	err := d.Fingerprints(ctx, open, ignored, func(fingerprint uint64) {
+		if remaining > 0 {
+			visit(fingerprint)
+		} else {
+			stop(errEnough)
+		}
+		remaining--
+	})
+	if errors.Is(context.Cause(ctx), errEnough) {
+		return nil
+	}
+	return err
+}
+
+// WholeFile returns the dataset of all records in one of d's files. It requires File.Records.
+func (d Dataset) WholeFile(i int) Dataset {
+	f := d.Files[i]
+	f.Skip, f.Dropped, f.DroppedByPart = 0, 0, nil
+	d.Files, d.Selection, d.Records = []File{f}, nil, f.Records
+	return d
+}
+
 // FingerprintsByFile returns the hashes of Fingerprints for each file.
 func (d Dataset) FingerprintsByFile(ctx context.Context, open Opener, ignored []string) ([][]uint64, error) {
 	b, err := newBuilder(d)

@@ -334,6 +334,8 @@ type Trained struct {
 	// Prefix is the directory of an exported model's files. They include the parameters, so the checkpoint may no
 	// longer exist.
 	Prefix string `json:"prefix,omitempty"`
+	// Source is Exported.Source, which takes precedence over the checkpoint in the description of an exported model.
+	Source string `json:"source,omitempty"`
 	// Name is the name of an exported model.
 	Name string `json:"name,omitempty"`
 	// Runtime is set for a registered imported model, and File for an imported model that is a file output of a step. Such a
@@ -358,6 +360,11 @@ type Exported struct {
 	// Point is set if this is a checkpoint rather than a registered version; see type Point. Version is then the
 	// training version.
 	Point string `json:"point,omitempty"`
+	// Source is the manifest of the checkpoint from which the version was exported. Equal models share their directory, whose
+	// description therefore may name the checkpoint of another run. It is empty for a version from before log format 12.
+	Source string `json:"source,omitempty"`
+	// Parent is the directory of the nearest exported model that this one continues. Only the report of an export sets it.
+	Parent string `json:"parent,omitempty"`
 }
 
 // ThresholdClasses returns the names of the two classes of a binarized label, in class order.

@@ -27,6 +27,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/security/scope"
 	"github.com/weir-ml/weir/internal/telemetry/goroutines"
@@ -190,7 +191,9 @@ func newSpec(ctx context.Context, store blob.Store, spec *weirv1.TaskSpec) (*tra
 		config.Workers, config.Servers = 1, 1
 	}
 	warmStart, err := warmstart.Open(ctx, store, &config)
-	if errors.Is(err, warmstart.ErrIncompatible) || blob.IsLost(err) {
+	if errors.Is(err, warmstart.ErrIncompatible) && edition.Edition(spec.GetEdition()).Has(edition.LearnedRecords) {
+		return nil, nil, errUndescribed // The workers report the error, unless they revise the job (E9).
+	} else if errors.Is(err, warmstart.ErrIncompatible) || blob.IsLost(err) {
 		return nil, nil, permanentError{err}
 	} else if err != nil {
 		return nil, nil, err

@@ -85,6 +85,9 @@ func train(ctx context.Context, cfg Config, step Step, session Session, o *order
 			return nil, Permanent(err)
 		}
 	}
+	if err := operator.CheckWarmStart(ctx, step, t.config); err != nil {
+		return nil, err
+	}
 	if t.warmStart, err = warmstart.Open(ctx, cfg.Store, &t.config); errors.Is(err, warmstart.ErrIncompatible) {
 		return nil, Permanent(err)
 	} else if err != nil {

@@ -64,6 +64,9 @@ func Advance(run *weirv1.Run, now time.Time) []Action {
 	if run.State == weirv1.RunState_RUN_STATE_PENDING && (Withheld(run) || now.Before(notBefore(run))) && !pastDeadline(run, now) {
 		return nil
 	}
+	if run.AwaitsTurn && !run.Cancelling && !pastDeadline(run, now) {
+		return nil
+	}
 	p := &planner{run: run, now: now, states: make([]weirv1.StepState, len(run.Steps))}
 	for i, step := range run.Steps {
 		p.states[i] = step.State
@@ -232,6 +235,9 @@ func deadline(step *weirv1.Step) time.Time {
 // Deadline returns the earliest time at which the run or one of its steps times out, or the zero time if there is none.
 // For a pending run, it returns the scheduled start.
 func Deadline(run *weirv1.Run) time.Time {
+	if run.AwaitsTurn {
+		return withDeadline(time.Time{}, run)
+	}
 	if run.State == weirv1.RunState_RUN_STATE_PENDING && !Withheld(run) {
 		return withDeadline(notBefore(run), run)
 	}
@@ -261,6 +267,9 @@ func (p *planner) timedOut() bool {
 }
 
 func runTimeoutReason(run *weirv1.Run) string {
+	if run.AwaitsTurn && run.Failure != nil { // It names the run that has the turn.
+		return run.Failure.Message
+	}
 	if run.DeadlineAt != nil && runDeadline(run).Equal(run.DeadlineAt.AsTime()) {
 		return fmt.Sprintf("the run missed its deadline of %s", time.Duration(run.DeadlineMs)*time.Millisecond)
 	}

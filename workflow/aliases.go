@@ -45,6 +45,7 @@ type (
 // The settings of the built-in operators as a task receives them, with references resolved and defaults filled in.
 type (
 	TrainConfig     = operator.TrainConfig
+	Learned         = operator.Learned
 	Fork            = operator.Fork
 	Phase           = operator.Phase
 	SplitConfig     = operator.SplitConfig
@@ -88,7 +89,7 @@ const (
 )
 
 const (
-	// Latest is the alias that always names the newest version.
+	// Latest is the alias that names the newest version, apart from those that a backfill, a retry or a replay has held back.
 	Latest = operator.Latest
 	// DefaultCheckpointEvery is the default number of training steps between checkpoints.
 	DefaultCheckpointEvery = operator.DefaultCheckpointEvery
@@ -98,6 +99,13 @@ const (
 	UnusedGPUs = operator.UnusedGPUs
 	// UniqueBeforeSort is the warning for a transform whose sort does not affect which duplicates are kept.
 	UniqueBeforeSort = operator.UniqueBeforeSort
+)
+
+// The values of TrainConfig.ChangedData.
+const (
+	ChangedReplay = operator.ChangedReplay
+	ChangedTrain  = operator.ChangedTrain
+	ChangedSkip   = operator.ChangedSkip
 )
 
 // The values of TrainConfig.Mode.

@@ -326,6 +326,9 @@ func bindInputs(child *weirv1.Run, inputsJSON string) error {
 // CompileRun compiles the workflow of an existing run, which may be a child run. origin is the top-level run that a
 // user submitted; for a top-level run, it is run itself.
 func CompileRun(run, origin *weirv1.Run, names Names) (*Workflow, error) {
+	if IsReplay(run) {
+		return nil, errReplayRun
+	}
 	name := fmt.Sprintf("spec of run %d", origin.Number)
 	if run.Parent == "" {
 		return Compile(name, run.Spec, Options{Inputs: run.Inputs, Workflows: run.Workflows, Names: names, isSubmitted: true})

@@ -74,6 +74,7 @@ type Workflow struct {
 	trainingWarnings []Problem
 	// dataSteps is session.dataSteps.
 	dataSteps []scopedStep
+	chain     chainNames
 }
 
 // Inputs returns the inputs with their values, in source order.
@@ -158,6 +159,7 @@ func compile(file, source string, o Options, onInput func(input string, t Type))
 	w.need = s.need
 	w.document = d
 	w.dataSteps = s.dataSteps
+	w.chain = s.chain
 	w.code, w.environments = s.code, s.environments
 	return w, c, nil
 }
@@ -185,6 +187,7 @@ type session struct {
 	trainingJobs []scopedStep
 	// dataSteps is like trainingJobs, for the steps that CheckSizes checks.
 	dataSteps []scopedStep
+	chain     chainNames
 	// onInput applies only to the inputs of the spec itself; see compile.
 	onInput func(input string, t Type)
 }
@@ -294,6 +297,7 @@ func (s *session) newCompiler(d *document, outer *compiler) *compiler {
 		c.firstPassOnly = outer.firstPassOnly
 	}
 	c.checker = operator.Checker{Report: d.Report, Refer: c.resolveReference, OnPlaceholder: func() { c.hasPlaceholder = true }, Names: s.Names}
+	c.checker.OnName = s.chain.recordName
 	if d.path == "" {
 		c.checker.OnInput = s.onInput
 	}

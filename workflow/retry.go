@@ -38,8 +38,32 @@ func Retry(run *weirv1.Run, submitted []*weirv1.Step, names ...string) error {
 	// The steps after a loop that tolerated failures are repeated with other values, but the loop itself keeps its
 	// successful items.
 	names = withApprovals(run.Steps, slices.Concat(tolerant, names))[len(tolerant):]
-	retried := make(map[string]bool)
-	steps := slices.Clone(run.Steps)
+	steps, retried, err := resetSteps(run, submitted, names, tolerant)
+	if err != nil {
+		return err
+	}
+	if len(retried) == 0 {
+		return fmt.Errorf("run %d succeeded; specify the step to retry from", run.Number)
+	}
+	run.Pruned = ""
+	if len(names) > 0 {
+		run.Replays = "" // The steps may differ from the original's now.
+	}
+	run.Steps = steps
+	run.State = weirv1.RunState_RUN_STATE_RUNNING
+	run.Failure = nil
+	run.EndedAt = nil
+	run.Cancelling = false
+	run.Outputs = nil
+	run.DeadlineMissed = false
+	return nil
+}
+
+// resetSteps returns the steps of a run with some of them replaced by their submitted form: those in names, those in tolerant,
+// those that ended badly, and their dependents. retried has their names.
+func resetSteps(run *weirv1.Run, submitted []*weirv1.Step, names, tolerant []string) (steps []*weirv1.Step, retried map[string]bool, err error) {
+	retried = make(map[string]bool)
+	steps = slices.Clone(run.Steps)
 	for i, step := range steps { // The steps are in topological order.
 		endedBadly := step.State == weirv1.StepState_STEP_STATE_FAILED || step.State == weirv1.StepState_STEP_STATE_CANCELLED
 		failed := endedBadly || slices.Contains(tolerant, step.Name)
@@ -48,7 +72,7 @@ func Retry(run *weirv1.Run, submitted []*weirv1.Step, names ...string) error {
 		}
 		idx := slices.IndexFunc(submitted, func(s *weirv1.Step) bool { return s.GetName() == step.Name })
 		if idx < 0 {
-			return fmt.Errorf("run %d was submitted without a step %q", run.Number, step.Name)
+			return nil, nil, fmt.Errorf("run %d was submitted without a step %q", run.Number, step.Name)
 		}
 		retried[step.Name] = true
 		next := proto.CloneOf(submitted[idx])
@@ -77,21 +101,7 @@ func Retry(run *weirv1.Run, submitted []*weirv1.Step, names ...string) error {
 		}
 		steps[i] = next
 	}
-	if len(retried) == 0 {
-		return fmt.Errorf("run %d succeeded; specify the step to retry from", run.Number)
-	}
-	run.Pruned = ""
-	if len(names) > 0 {
-		run.Replays = "" // The steps may differ from the original's now.
-	}
-	run.Steps = steps
-	run.State = weirv1.RunState_RUN_STATE_RUNNING
-	run.Failure = nil
-	run.EndedAt = nil
-	run.Cancelling = false
-	run.Outputs = nil
-	run.DeadlineMissed = false
-	return nil
+	return steps, retried, nil
 }
 
 // Awaited reports whether the settings of a waiting step reference the given output of a step.

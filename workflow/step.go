@@ -150,6 +150,7 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 	}
 	c.addAfter(step, f.Value.Get("after"), settings["after"])
 	c.checkCachedTime(step, f, config)
+	c.recordStep(step, config)
 	c.compileSecrets(step, f)
 	c.checkDeployDestinations(step, f.Value.Get("with"))
 	c.checkBucketTarget(step, f)

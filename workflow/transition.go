@@ -26,6 +26,8 @@ var stepTransitions = map[weirv1.StepState][]weirv1.StepState{
 		// The result of a short task can arrive before its node reports that it is running.
 		weirv1.StepState_STEP_STATE_SUCCEEDED,
 		weirv1.StepState_STEP_STATE_QUEUED,
+		// The step would move a name backward.
+		weirv1.StepState_STEP_STATE_SKIPPED,
 		weirv1.StepState_STEP_STATE_FAILED,
 		weirv1.StepState_STEP_STATE_CANCELLED,
 	},
@@ -171,6 +173,15 @@ func SucceedStep(run *weirv1.Run, name string, outputs map[string]string, now ti
 	}
 	step.Outputs = outputs
 	step.Reason = ""
+	return nil
+}
+
+// SkipStep skips a queued step. The caller must call Proceed afterward.
+func SkipStep(step *weirv1.Step, reason string, now time.Time) error {
+	if err := transitionStep(step, weirv1.StepState_STEP_STATE_SKIPPED, now); err != nil {
+		return err
+	}
+	step.Reason = reason
 	return nil
 }
 

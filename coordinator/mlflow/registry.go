@@ -10,6 +10,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/state/chain"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -287,7 +288,7 @@ func (s *Service) versionByAlias(ctx context.Context, req *registeredRequest) (a
 		if len(versions) == 0 {
 			return nil, failf(codeNotFound, "the registered model %q has no versions", req.Name)
 		}
-		return versionResponse{versionToWire(versions[len(versions)-1], meta)}, nil
+		return versionResponse{versionToWire(chain.Versions(versions).Get(chain.Versions(versions).Latest()), meta)}, nil
 	}
 	for _, v := range versions {
 		if slices.Contains(v.Aliases, strings.ToLower(req.Alias)) { // SetAlias stores them in lowercase.

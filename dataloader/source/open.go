@@ -144,6 +144,20 @@ func (f *Files) open(ctx context.Context, file *weirv1.InputFile) (dataloader.In
 	return reader, err
 }
 
+// Has reports whether a file of a dataset can probably still be read. Only reading it verifies its content.
+func (f *Files) Has(ctx context.Context, file dataloader.File) bool {
+	if submitted := f.known[file.Path]; submitted != nil && submitted.GetSha256() != file.SHA256 { // It has been replaced.
+		missing, err := cas.New(f.store).Missing(ctx, []string{file.SHA256})
+		return err == nil && len(missing) == 0
+	}
+	input, err := f.Of(dataloader.Dataset{Files: []dataloader.File{file}})(ctx, file.Path)
+	if err != nil {
+		return false
+	}
+	defer input.Close() // read only
+	return input.Size() == file.Bytes
+}
+
 // InPlace reports whether this machine has the submitted file unchanged, judging by its size and modification time.
 // Clients of the first release send no time.
 func InPlace(file *weirv1.InputFile) bool { return Access{}.InPlace(file) }

@@ -171,7 +171,14 @@ func (c change) runAliasStep(run *weirv1.Run, step *weirv1.Step) error {
 		return fmt.Errorf("%s belongs to team %s, which shares it read-only; only that team can move its aliases", target.Name, owner)
 	}
 	previous := c.NameRecord(target.Kind, target.Name).GetAliases()[config.Alias]
-	c.moveAlias(target.Kind, target.Name, config.Alias, target.Version, run)
+	if target.Kind != access.KindModel {
+		c.moveAlias(target.Kind, target.Name, config.Alias, target.Version, run)
+	} else if blocked := c.moveAliasOfRun(run, config.Alias, c.ModelVersion(target.Name, target.Version)); blocked != nil {
+		if blocked.isExpected {
+			return workflow.SkipStep(step, blocked.cause.Error(), c.now)
+		}
+		return blocked
+	}
 	return workflow.SucceedStep(run, step.Name, map[string]string{
 		"name":     strconv.Quote(target.Name),
 		"version":  strconv.FormatUint(target.Version, 10),

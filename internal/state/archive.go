@@ -72,7 +72,7 @@ func (m *Machine) ArchivableRuns(now time.Time) []*weirv1.RunRecord {
 
 // canArchive reports whether nothing in the state still depends on run.
 func (m *Machine) canArchive(run *weirv1.Run) bool {
-	if !batchjob.IsDone(run) {
+	if !batchjob.IsDone(run) || run.Unlearned {
 		return false
 	}
 	if parent, _, _ := m.childSlot(run.Parent); parent != nil && !workflow.RunEnded(parent.State) {
@@ -158,6 +158,7 @@ func (c change) dropRuns(gone map[string]bool) {
 	})
 	for id := range gone {
 		delete(c.revisions, id)
+		delete(c.inLine, id)
 	}
 }
 
@@ -243,10 +244,10 @@ func (m *Machine) IsActivelyUsed(id string) bool {
 	})
 }
 
-// KeepsCheckpoint reports whether a model version keeps its checkpoint from expiring: it is the newest, has an alias
+// KeepsCheckpoint reports whether a model version keeps its checkpoint from expiring: it is the latest, has an alias
 // or is in use.
 func (m *Machine) KeepsCheckpoint(version *weirv1.ModelVersion) bool {
-	return version.Version == m.newestModel(version.Model) || m.InUse(access.KindModel, version.Model, version.Version) != ""
+	return version.Version == m.versionsOfModel(version.Model).Latest() || m.InUse(access.KindModel, version.Model, version.Version) != ""
 }
 
 // expire advances the expiry time, and drops the records of the deleted checkpoints.

@@ -181,6 +181,7 @@ func (m *Machine) trackPending(run *weirv1.Run) {
 	delete(m.awaitingChildren, run.Id)
 	delete(m.deadlines, run.Id)
 	delete(m.awaitingLeader, run.Id)
+	m.trackTurns(run)
 	if workflow.RunEnded(run.State) {
 		return
 	}

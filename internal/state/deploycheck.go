@@ -48,12 +48,12 @@ func (m *Machine) ReplacedVersion(config *workflow.DeployConfig) *weirv1.ServedV
 	return current
 }
 
-// DeployChecks returns the deploy steps that wait for the leader. These are all queued deploy steps, because a step that
-// needs no check starts immediately.
+// DeployChecks returns the deploy steps that wait for the leader. These are all queued deploy steps that await no
+// evaluation, because a step that needs no check starts immediately.
 func (m *Machine) DeployChecks() (checks []deploy.Check) {
 	for _, id := range slices.Sorted(maps.Keys(m.awaitingLeader)) {
 		for _, step := range m.lookup.runs[id].run.Steps {
-			if !deploy.IsQueued(step) {
+			if !deploy.IsQueued(step) || m.awaitsEvaluation(m.lookup.runs[id].run, step) {
 				continue
 			}
 			config, _ := m.stepSettings(m.lookup.runs[id].run, step) // needsCheck has parsed the settings.
@@ -86,8 +86,12 @@ func (c change) deployAll(deploys *weirv1.Deploys) error {
 		if err == nil {
 			err = c.checkCompared(&req.config, d)
 		}
-		if err == nil && d.GetProblem() != "" { // A follower has no caller to receive the error.
-			c.skipVersion(req, d.Problem)
+		problem := d.GetProblem()
+		if deploys.User == "" && d.GetAlias() != "" {
+			problem = cmp.Or(problem, c.checkFollowed(&req))
+		}
+		if err == nil && problem != "" { // A follower has no caller to receive the error.
+			c.skipVersion(req, problem)
 			continue
 		}
 		if err == nil {
@@ -141,6 +145,9 @@ func (c change) deployStep(d *weirv1.Deploying, id string) error {
 	req.layout = d.Layout
 	req.warning = d.Warning
 	return c.update(run, func() error {
+		if c.refuseDeploy(run, step) {
+			return nil
+		}
 		if d.Problem != "" {
 			c.failDeploy(run, step, d.Problem)
 			return nil
@@ -216,6 +223,9 @@ func (c change) changeDeployment(request *weirv1.ChangeDeploymentRequest, user s
 	if request.Trial != "" && (rollout.GetId() != request.Trial || rollout.GetShare() != request.TrialShare) {
 		return fmt.Errorf("%w: the rollout of %s has changed", rules.ErrStale, d.Name)
 	}
+	if request.Action == weirv1.DeploymentAction_DEPLOYMENT_ACTION_CHOOSE_DATA && c.Has(rules.Chains) {
+		return c.chooseData(d, request.Data)
+	}
 	if rollout == nil && request.Action != weirv1.DeploymentAction_DEPLOYMENT_ACTION_ROLLBACK {
 		return fmt.Errorf("%w: deployment %s has no rollout in progress", rules.ErrInvalid, d.Name)
 	}
@@ -245,7 +255,7 @@ func (c change) changeDeployment(request *weirv1.ChangeDeploymentRequest, user s
 	case weirv1.DeploymentAction_DEPLOYMENT_ACTION_ROLLBACK:
 		if rollout != nil {
 			c.notifyDecision(d, outcomeRolledBack, request.Reason, user)
-			return c.abortRollout(d, request.Reason, user, nil)
+			return c.rollBackVersion(d, rollout.Version, request.Data, func() error { return c.abortRollout(d, request.Reason, user, nil) })
 		}
 		if len(d.Earlier) == 0 {
 			return fmt.Errorf("%w: deployment %s has no previous version to roll back to", rules.ErrInvalid, d.Name)
@@ -253,7 +263,7 @@ func (c change) changeDeployment(request *weirv1.ChangeDeploymentRequest, user s
 		before := d.Earlier[len(d.Earlier)-1]
 		text := c.phrase(wording.Rollback, d.Version, request.Reason)
 		c.addNote(d, &weirv1.DeploymentNote{What: deploy.NoteDeploying, Text: text, Model: before.Model, Version: before.Version, User: user})
-		return c.switchVersion(d, before, true)
+		return c.rollBackVersion(d, deploy.CurrentVersion(d), request.Data, func() error { return c.switchVersion(d, before, true) })
 	}
 	return fmt.Errorf("%w: unknown deployment action %v", rules.ErrInvalid, request.Action)
 }

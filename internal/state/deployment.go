@@ -35,6 +35,14 @@ func (c change) registerModel(run *weirv1.Run, step *weirv1.Step, outputs map[st
 	if version := c.reexportedVersion(step, exported); version != nil {
 		return c.aliasVersion(run, step, version, outputs)
 	}
+	if c.Has(rules.Chains) {
+		version, err := c.publishExport(run, step, exported, team)
+		if err != nil {
+			return err
+		}
+		return outputVersion(version, outputs)
+	}
+	exported.Source, exported.Parent = "", "" // Coordinators of an earlier release drop them.
 	if c.Has(rules.Names) {
 		if exported.Version, err = c.allocateVersion(access.KindModel, exported.Name, team, exported.Version-1); err != nil {
 			return err
@@ -72,13 +80,22 @@ func (c change) reexportedVersion(step *weirv1.Step, exported model.Exported) *w
 // aliasVersion moves the alias of an export step to a registered version, which becomes the step's output.
 func (c change) aliasVersion(run *weirv1.Run, step *weirv1.Step, v *weirv1.ModelVersion, outputs map[string]string) error {
 	var config workflow.ExportConfig
-	encoded, err := json.Marshal(model.Exported{Name: v.Model, Version: v.Version, Prefix: v.Prefix, Digest: v.Digest, Runtime: v.Runtime})
-	if err = errors.Join(err, json.Unmarshal([]byte(step.Config), &config)); err != nil {
+	if err := json.Unmarshal([]byte(step.Config), &config); err != nil {
 		return fmt.Errorf("%w: %w", rules.ErrInvalid, err)
 	}
+	if blocked := c.moveAliasOfRun(run, config.Alias, v); blocked != nil && !blocked.isExpected {
+		return blocked
+	} else if blocked != nil {
+		c.addWarning(run, step, fmt.Sprintf("the alias was not moved: %v", blocked.cause))
+	}
+	return outputVersion(v, outputs)
+}
+
+// outputVersion makes a registered version the model among the outputs of an export step.
+func outputVersion(v *weirv1.ModelVersion, outputs map[string]string) error {
+	encoded, err := json.Marshal(ExportedOf(v))
 	outputs["model"] = string(encoded)
-	c.moveAlias(access.KindModel, v.Model, config.Alias, v.Version, run)
-	return nil
+	return err
 }
 
 // startDeployments starts the queued deploy steps of a run that need no check. A deploy step has no processes; they
@@ -87,7 +104,14 @@ func (c change) startDeployments(run *weirv1.Run) {
 	for started := true; started; {
 		started = false
 		for _, step := range run.Steps {
-			if !deploy.IsQueued(step) || (c.Has(rules.Rollouts) && c.needsCheck(run, step)) {
+			if !deploy.IsQueued(step) || c.awaitsEvaluation(run, step) {
+				continue
+			}
+			if c.refuseDeploy(run, step) {
+				started = true
+				continue
+			}
+			if c.Has(rules.Rollouts) && c.needsCheck(run, step) {
 				continue
 			}
 			started = true
@@ -253,6 +277,7 @@ func (c change) deleteDeployment(name string) error {
 			return err
 		}
 	}
+	c.forgetRejections(deployment)
 	c.removeDeployment(name)
 	return nil
 }

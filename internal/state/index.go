@@ -361,6 +361,8 @@ type Changes struct {
 	Schedules bool
 	// Children is set if a child run may be ready to start, and Deadlines if a changed run has a deadline.
 	Children, Deadlines bool
+	// Turns is set if a run that takes turns has changed.
+	Turns bool
 	// DeployChecks is set if a deploy step or a following deployment may be waiting for the leader.
 	DeployChecks bool
 	// Access is set if users, machines, tokens or roles may have changed.

@@ -79,6 +79,8 @@ type Machine struct {
 	// awaitingLeader holds the runs with deploy steps that wait for the leader; see DeployChecks and Switching. Restore
 	// rebuilds it.
 	awaitingLeader map[string]bool
+	// inLine holds the runs of Line. Restore rebuilds it.
+	inLine map[string]bool
 	jobs           *jobIndex
 	lookup         *index
 	// changes describes the last applied entry.
@@ -95,6 +97,7 @@ func New() *Machine {
 	return &Machine{
 		state: state, revisions: make(map[string]uint64), lookup: newIndex(state), jobs: newJobIndex(),
 		awaitingChildren: make(map[string]bool), deadlines: make(map[string]time.Time), awaitingLeader: make(map[string]bool),
+		inLine: make(map[string]bool),
 	}
 }
 
@@ -140,6 +143,7 @@ func (m *Machine) Apply(index uint64, entry *weirv1.Entry) Result {
 		m.changes.QueueSettings = m.changes.QueueSettings || raisesFormat
 		for id := range m.changes.Runs {
 			m.changes.Children = m.changes.Children || m.awaitingChildren[id]
+			m.changes.Turns = m.changes.Turns || len(m.run(id).GetTurns()) > 0
 			m.changes.Deadlines = m.changes.Deadlines || !m.deadlines[id].IsZero()
 			m.changes.DeployChecks = m.changes.DeployChecks || m.awaitingLeader[id]
 		}

@@ -115,6 +115,7 @@ func (c change) addImported(version *weirv1.NamedVersion) error {
 		Model: version.Name, Version: number, Prefix: added.Prefix, Digest: added.Digest, Runtime: added.Runtime, CreatedAt: c.timestamp(),
 		RunId: version.RunId, Step: version.Step, Lineage: version.Lineage,
 	})
+	c.recordManualMove(access.KindModel, version.Name, workflow.Latest)
 	c.fire(intervals.Trigger{Kind: access.KindModel, Name: version.Name, Version: number}, nil)
 	return nil
 }
@@ -177,18 +178,24 @@ func (c change) setAlias(request *weirv1.SetAliasRequest) error {
 	if problem := workflow.CheckAlias(alias); problem != "" {
 		return fmt.Errorf("%w: %q: %s", rules.ErrInvalid, alias, problem)
 	}
-	if version == 0 {
-		if base := c.NameRecord(kind, name); base != nil {
-			delete(base.Aliases, alias)
-			c.lookup.markNameChanged(kind, name)
-		}
-		return nil
-	}
-	if !c.hasVersion(kind, name, version) {
+	if version != 0 && !c.hasVersion(kind, name, version) {
 		return fmt.Errorf("%w: %s %s@%d", rules.ErrNotFound, access.KindNouns[kind], name, version)
 	}
-	c.moveAlias(kind, name, alias, version, nil)
+	if version != 0 || c.Alias(kind, name, alias) != 0 {
+		c.recordManualMove(kind, name, alias)
+	}
+	c.pointAlias(kind, name, alias, version)
 	return nil
+}
+
+// pointAlias moves an alias without a run, or removes it if version is 0.
+func (c change) pointAlias(kind, name, alias string, version uint64) {
+	if version != 0 {
+		c.moveAlias(kind, name, alias, version, nil)
+	} else if base := c.NameRecord(kind, name); base != nil {
+		delete(base.Aliases, alias)
+		c.lookup.markNameChanged(kind, name)
+	}
 }
 
 // moveAlias points an alias at a version, and fires the schedules that wait for it. run is the run that moves it, or
@@ -219,6 +226,7 @@ func (c change) removeVersion(request *weirv1.RemoveVersionRequest) error {
 	if kind == access.KindModel {
 		base := c.ensureBase(kind, name)
 		base.LastVersion = max(base.LastVersion, c.newestModel(name)) // Never reuse a number.
+		c.versionsOfModel(name).Unlink(c.ModelVersion(name, number))
 		c.removeModel(name, number)
 		return nil
 	}

@@ -11,7 +11,6 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/rules"
-	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
 )
@@ -23,6 +22,8 @@ func (m *Machine) Find(kind string, name workflow.Name) (*weirv1.NameUse, error)
 	version := name.Number()
 	switch {
 	case len(numbers) == 0:
+	case name.Version == workflow.Latest && kind == access.KindModel:
+		version = m.versionsOfModel(name.Base).Latest()
 	case name.Version == workflow.Latest:
 		version = slices.Max(numbers)
 	case version == 0:
@@ -39,8 +40,7 @@ func (m *Machine) Find(kind string, name workflow.Name) (*weirv1.NameUse, error)
 		use.Value = m.version(kind, name.Base, version).Value
 		return use, nil
 	}
-	found := m.ModelVersion(name.Base, version)
-	value, err := json.Marshal(model.Exported{Name: found.Model, Version: found.Version, Prefix: found.Prefix, Digest: found.Digest, Runtime: found.Runtime})
+	value, err := json.Marshal(ExportedOf(m.ModelVersion(name.Base, version)))
 	use.Value = string(value)
 	return use, err
 }
@@ -190,10 +190,8 @@ func (m *Machine) SummarizeModels(request *weirv1.ListModelsRequest) (found []*w
 		s := &weirv1.ModelSummary{
 			Model: name, Versions: uint32(len(versions)), Team: access.TeamName(base.GetTeam()), SharedWith: slices.Clone(base.GetSharedWith()),
 		}
+		s.Newest = m.ModelVersion(name, m.versionsOfModel(name).Latest())
 		for _, v := range versions {
-			if v.Version > s.Newest.GetVersion() {
-				s.Newest = v
-			}
 			for _, alias := range m.aliases(access.KindModel, name, v.Version) {
 				s.Aliases = append(s.Aliases, fmt.Sprintf("%s %d", alias, v.Version))
 			}

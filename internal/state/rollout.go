@@ -108,6 +108,7 @@ func (c change) applyDeploy(req deployRequest) (*weirv1.Deployment, error) {
 			"promote it or take it back first ('weir deployment show %s' says how it goes)",
 			rules.ErrInvalid, d.Name, d.Trial.Version.Version, d.Name)
 	}
+	c.recordDeploy(d, &req)
 	// Otherwise afterSwap concludes the rollout.
 	if isDecided := d.Trial.GetReady() && deploy.SameVersion(d.Trial.Version, version) && !req.config.Tried(); !isDecided {
 		if err := c.abortRollout(d, c.phrase(wording.Replaced, version.Version), req.user, req.run); err != nil {

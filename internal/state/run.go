@@ -65,6 +65,7 @@ func (c change) submit(run *weirv1.Run) error {
 	if run.DeadlineAt == nil {
 		run.DeadlineAt = intervals.DeadlineAfter(c.now, run.DeadlineMs)
 	}
+	c.requestTurns(run)
 	c.addRun(run)
 	c.dropOldRuns()
 	return c.update(run, func() error { return nil })
@@ -114,6 +115,9 @@ func (c change) cancel(id string) error {
 	if run == nil {
 		return fmt.Errorf("%w: run %s", rules.ErrNotFound, id)
 	}
+	if workflow.RunEnded(run.State) && run.Unlearned {
+		c.forgiveRun(run)
+	}
 	if workflow.RunEnded(run.State) {
 		return nil // Cancellation is idempotent.
 	}
@@ -140,6 +144,9 @@ func (c change) retry(retry *weirv1.RunRetry) error {
 	}
 	if err := c.checkNames(added); err != nil {
 		return err
+	}
+	if workflow.RunEnded(run.State) {
+		workflow.ForgetReplays(run, len(retry.Changed) > 0)
 	}
 	return c.update(run, func() error {
 		oldSteps, oldOutputs := slices.Clone(run.Steps), run.Outputs
@@ -168,8 +175,22 @@ func (c change) retry(retry *weirv1.RunRetry) error {
 		c.rememberSettings(oldSteps, run.Steps)
 		c.rememberRecords(run, oldSteps, retry)
 		c.rewindStream(run, retry)
+		c.recordRetry(run)
 		return nil
 	})
+}
+
+// recordRetry marks a run that a user has retried, and lets it take its turns again.
+func (c change) recordRetry(run *weirv1.Run) {
+	if !c.Has(rules.Chains) {
+		return
+	}
+	if root := c.moverOf(run).Run; root == run || workflow.RunEnded(root.State) { // Otherwise the parent has resumed the run.
+		root.Retried = true
+		c.touch(root)
+	}
+	run.Unlearned = false
+	c.requestTurns(run)
 }
 
 // update calls f to modify a run, then advances the workflow and emits an event for each state change. Every change to
@@ -183,13 +204,15 @@ func (c change) update(run *weirv1.Run, f func() error) error {
 	for i, step := range run.Steps {
 		stepsBefore[i], attemptsBefore[i], roundsBefore[i] = step.State, step.Attempt, workflow.Round(step.Children)
 	}
+	turnsBefore := openTurns(run)
 	err := f()
 	err = errors.Join(err, c.settleYields(run))
 	workflow.Proceed(run, c.now)
 	c.startDeployments(run)
-	for c.startProcessless(run) {
+	for c.startProcessless(run) || c.continueSteps(run) {
 		c.startDeployments(run)
 	}
+	c.settleTurns(run, turnsBefore)
 	c.compareSettings(run)
 	c.compareRecords(run)
 	releaseOutputs(run)
@@ -215,6 +238,7 @@ func (c change) update(run *weirv1.Run, f func() error) error {
 			continue
 		}
 		c.decideHosting(run, step)
+		c.bypassCache(run, step)
 		c.releasePlaced(step)
 		c.warnOfUnfiredFaults(run, step)
 		c.warnOfRanking(run, step)

@@ -115,11 +115,13 @@ func (c change) fireAtInstant(reached *weirv1.ScheduleInstant) error {
 	c.dropPassed(s, reached, skipped)
 	c.extendPeriod(s, cmp.Or(reached.First, reached.Instant))
 	s.Decided = reached.Instant
+	var err error
 	if !skipped {
+		err = c.failStalledTurns(s)
 		c.addFiring(s, &weirv1.Firing{Time: reached.Instant, Chain: []string{s.Name}})
 	}
 	c.reportDrops(s)
-	return nil
+	return err
 }
 
 // fire fires the schedules that match a trigger. cause is the run that produced it, or nil. A schedule in the chain

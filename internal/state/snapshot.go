@@ -33,6 +33,7 @@ func (m *Machine) Restore(r io.Reader) error {
 	m.awaitingChildren = make(map[string]bool)
 	m.deadlines = make(map[string]time.Time)
 	m.awaitingLeader = make(map[string]bool)
+	m.inLine = make(map[string]bool)
 	for _, run := range state.Runs {
 		m.trackPending(run)
 		m.jobs.add(run)

@@ -218,12 +218,12 @@ func (m *Machine) InputUsers() (users []InputUser) {
 }
 
 // ModelsSince returns the model versions of a run's team that were registered after the run was submitted. Only their
-// names, numbers, prefixes and runtimes are set.
+// names, numbers, prefixes, runtimes and checkpoints are set.
 func (m *Machine) ModelsSince(run *weirv1.Run) (versions []*weirv1.ModelVersion) {
 	for _, v := range m.state.Models {
 		isLater := !v.CreatedAt.AsTime().Before(run.SubmittedAt.AsTime())
 		if isLater && access.TeamName(m.NameRecord(access.KindModel, v.Model).GetTeam()) == access.TeamName(run.Team) {
-			versions = append(versions, &weirv1.ModelVersion{Model: v.Model, Version: v.Version, Prefix: v.Prefix, Runtime: v.Runtime})
+			versions = append(versions, &weirv1.ModelVersion{Model: v.Model, Version: v.Version, Prefix: v.Prefix, Runtime: v.Runtime, Checkpoint: v.Checkpoint})
 		}
 	}
 	return versions

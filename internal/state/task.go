@@ -259,6 +259,9 @@ func (c change) deliver(delivery *weirv1.TaskDelivery) error {
 	}
 	switch reported := delivery.Delivery.(type) {
 	case *weirv1.TaskDelivery_Failure:
+		if revision := reported.Failure.GetRevision(); revision != nil && o.Step != nil && c.Precedents(o.Run, o.Step) != nil {
+			return c.revise(o, revision)
+		}
 		// The failure takes effect when the agent reports the exit.
 		o.Task.Exit = &weirv1.Exit{
 			Message: reported.Failure.GetMessage(), Permanent: reported.Failure.GetPermanent() && topology.MayFailPermanently(o, reported.Failure),
@@ -294,9 +297,7 @@ func (c change) deliver(delivery *weirv1.TaskDelivery) error {
 func (c change) succeed(run *weirv1.Run, step *weirv1.Step, outputs map[string]string) error {
 	if workflow.TraitsOf(step.Operator).Exports {
 		if err := c.registerModel(run, step, outputs); err != nil {
-			return workflow.FailStep(run, step.Name, &weirv1.Failure{
-				Step: step.Name, Attempt: step.Attempt, Message: err.Error(),
-			}, c.now)
+			return c.failExport(run, step, err)
 		}
 	}
 	return workflow.SucceedStep(run, step.Name, outputs, c.now)

@@ -89,6 +89,7 @@ var transitions = map[protoreflect.Name]struct {
 	"footprint":          {rules.Footprints, call(change.changeFootprint, (*entry).GetFootprint)},
 	"spikes":             {rules.Spikes, call(change.recordSpikes, (*entry).GetSpikes)},
 	"replay":             {rules.VerifiedReplays, call(change.recordReplay, (*entry).GetReplay)},
+	"start_turn":         {rules.Chains, call(change.startTurn, (*entry).GetStartTurn)},
 	"warnings":           {rules.TaskWarnings, call(change.recordWarnings, (*entry).GetWarnings)},
 }
 

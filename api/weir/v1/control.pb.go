@@ -36,6 +36,8 @@ const (
 	DeploymentAction_DEPLOYMENT_ACTION_ROLLBACK DeploymentAction = 3
 	// Changes the candidate's share of the traffic. Requires share.
 	DeploymentAction_DEPLOYMENT_ACTION_TRAFFIC DeploymentAction = 4
+	// Decides about the records of the versions that the deployment has rejected. Requires data.
+	DeploymentAction_DEPLOYMENT_ACTION_CHOOSE_DATA DeploymentAction = 5
 )
 
 // Enum value maps for DeploymentAction.
@@ -46,6 +48,7 @@ var (
 		2: "DEPLOYMENT_ACTION_PROMOTE",
 		3: "DEPLOYMENT_ACTION_ROLLBACK",
 		4: "DEPLOYMENT_ACTION_TRAFFIC",
+		5: "DEPLOYMENT_ACTION_CHOOSE_DATA",
 	}
 	DeploymentAction_value = map[string]int32{
 		"DEPLOYMENT_ACTION_UNSPECIFIED": 0,
@@ -53,6 +56,7 @@ var (
 		"DEPLOYMENT_ACTION_PROMOTE":     2,
 		"DEPLOYMENT_ACTION_ROLLBACK":    3,
 		"DEPLOYMENT_ACTION_TRAFFIC":     4,
+		"DEPLOYMENT_ACTION_CHOOSE_DATA": 5,
 	}
 )
 
@@ -2754,7 +2758,7 @@ type ChangeDeploymentRequest struct {
 	RequestId string `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	// Deployment name.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// The action: scale, promote, rollback or traffic.
+	// The action: scale, promote, rollback, traffic or choose_data.
 	Action DeploymentAction `protobuf:"varint,3,opt,name=action,proto3,enum=weir.v1.DeploymentAction" json:"action,omitempty"`
 	// A number such as 2, or an autoscaling range such as 0..8.
 	Replicas string `protobuf:"bytes,4,opt,name=replicas,proto3" json:"replicas,omitempty"`
@@ -2766,7 +2770,9 @@ type ChangeDeploymentRequest struct {
 	// any active rollout.
 	Trial string `protobuf:"bytes,7,opt,name=trial,proto3" json:"trial,omitempty"`
 	// Expected traffic share of that rollout, in ten-thousandths.
-	TrialShare    uint32 `protobuf:"varint,8,opt,name=trial_share,json=trialShare,proto3" json:"trial_share,omitempty"`
+	TrialShare uint32 `protobuf:"varint,8,opt,name=trial_share,json=trialShare,proto3" json:"trial_share,omitempty"`
+	// For rollback and choose_data: whether later warm starts keep the records of the rejected version, or drop them.
+	Data          DataChoice `protobuf:"varint,3000,opt,name=data,proto3,enum=weir.v1.DataChoice" json:"data,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2855,6 +2861,13 @@ func (x *ChangeDeploymentRequest) GetTrialShare() uint32 {
 		return x.TrialShare
 	}
 	return 0
+}
+
+func (x *ChangeDeploymentRequest) GetData() DataChoice {
+	if x != nil {
+		return x.Data
+	}
+	return DataChoice_DATA_CHOICE_UNSPECIFIED
 }
 
 type ChangeDeploymentResponse struct {
@@ -3635,7 +3648,8 @@ type AddVersionRequest struct {
 	// Only kind, name, value, digest and bytes are used.
 	Version *NamedVersion `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`
 	// A stored file or directory, as JSON. The new version of the dataset has its files, and those of the latest version
-	// that have other names. Only kind and name are set in version then.
+	// that have other names. Only kind and name are set in version then. The JSON object may list "partitions": key=value
+	// directories whose files in the latest version are left out.
 	Append string `protobuf:"bytes,3,opt,name=append,proto3" json:"append,omitempty"`
 	// For a model: the id or number of the run that has saved it, if any.
 	Run string `protobuf:"bytes,2300,opt,name=run,proto3" json:"run,omitempty"`
@@ -3713,7 +3727,7 @@ func (x *AddVersionRequest) GetStep() string {
 type AddVersionResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Version *NamedVersion          `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
-	// After an append, the names that the previous version had too.
+	// After an append, the files and the partitions of the previous version that were replaced.
 	Replaced      []string `protobuf:"bytes,2,rep,name=replaced,proto3" json:"replaced,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5874,7 +5888,7 @@ var File_weir_v1_control_proto protoreflect.FileDescriptor
 
 const file_weir_v1_control_proto_rawDesc = "" +
 	"\n" +
-	"\x15weir/v1/control.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x11weir/v1/ask.proto\x1a\x16weir/v1/backfill.proto\x1a\x15weir/v1/changes.proto\x1a\x15weir/v1/cluster.proto\x1a\x12weir/v1/code.proto\x1a\x14weir/v1/curves.proto\x1a\x13weir/v1/debug.proto\x1a\x14weir/v1/drafts.proto\x1a\x13weir/v1/drill.proto\x1a\x16weir/v1/endpoint.proto\x1a\x15weir/v1/explain.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/logged.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x13weir/v1/login.proto\x1a\x16weir/v1/loglines.proto\x1a\x13weir/v1/loops.proto\x1a\x13weir/v1/needs.proto\x1a\x13weir/v1/nodes.proto\x1a\x14weir/v1/notify.proto\x1a\x16weir/v1/overview.proto\x1a\x14weir/v1/people.proto\x1a\x14weir/v1/points.proto\x1a\x15weir/v1/profile.proto\x1a\x16weir/v1/proposal.proto\x1a\x13weir/v1/queue.proto\x1a\x14weir/v1/report.proto\x1a\x14weir/v1/timing.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x13weir/v1/teams.proto\x1a\x19weir/v1/tensorboard.proto\x1a\x13weir/v1/times.proto\x1a\x15weir/v1/traffic.proto\x1a\x13weir/v1/trust.proto\x1a\x13weir/v1/usage.proto\x1a\x14weir/v1/stream.proto\"&\n" +
+	"\x15weir/v1/control.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x11weir/v1/ask.proto\x1a\x16weir/v1/backfill.proto\x1a\x13weir/v1/chain.proto\x1a\x15weir/v1/changes.proto\x1a\x15weir/v1/cluster.proto\x1a\x12weir/v1/code.proto\x1a\x14weir/v1/curves.proto\x1a\x13weir/v1/debug.proto\x1a\x14weir/v1/drafts.proto\x1a\x13weir/v1/drill.proto\x1a\x16weir/v1/endpoint.proto\x1a\x15weir/v1/explain.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x14weir/v1/labels.proto\x1a\x14weir/v1/logged.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x13weir/v1/login.proto\x1a\x16weir/v1/loglines.proto\x1a\x13weir/v1/loops.proto\x1a\x13weir/v1/needs.proto\x1a\x13weir/v1/nodes.proto\x1a\x14weir/v1/notify.proto\x1a\x16weir/v1/overview.proto\x1a\x14weir/v1/people.proto\x1a\x14weir/v1/points.proto\x1a\x15weir/v1/profile.proto\x1a\x16weir/v1/proposal.proto\x1a\x13weir/v1/queue.proto\x1a\x14weir/v1/report.proto\x1a\x14weir/v1/timing.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x13weir/v1/scope.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x13weir/v1/teams.proto\x1a\x19weir/v1/tensorboard.proto\x1a\x13weir/v1/times.proto\x1a\x15weir/v1/traffic.proto\x1a\x13weir/v1/trust.proto\x1a\x13weir/v1/usage.proto\x1a\x14weir/v1/stream.proto\"&\n" +
 	"\n" +
 	"LeaderHint\x12\x18\n" +
 	"\aaddress\x18\x01 \x01(\tR\aaddress\"\x9d\b\n" +
@@ -6099,7 +6113,7 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12\x16\n" +
 	"\x06change\x18\x02 \x01(\x04R\x06change\x12;\n" +
 	"\x0eworking_copies\x18\x03 \x03(\v2\x14.weir.v1.WorkingCopyR\rworkingCopies\x12\x1a\n" +
-	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"\x80\x02\n" +
+	"\bwarnings\x18\x04 \x03(\tR\bwarnings\"\xaa\x02\n" +
 	"\x17ChangeDeploymentRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x12\n" +
@@ -6110,7 +6124,8 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x06reason\x18\x06 \x01(\tR\x06reason\x12\x14\n" +
 	"\x05trial\x18\a \x01(\tR\x05trial\x12\x1f\n" +
 	"\vtrial_share\x18\b \x01(\rR\n" +
-	"trialShare\"g\n" +
+	"trialShare\x12(\n" +
+	"\x04data\x18\xb8\x17 \x01(\x0e2\x13.weir.v1.DataChoiceR\x04data\"g\n" +
 	"\x18ChangeDeploymentResponse\x123\n" +
 	"\n" +
 	"deployment\x18\x01 \x01(\v2\x13.weir.v1.DeploymentR\n" +
@@ -6333,13 +6348,14 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x12PruneStoreResponse\x12/\n" +
 	"\adeleted\x18\x01 \x03(\v2\x15.weir.v1.StoredObjectR\adeleted\x12'\n" +
 	"\x0fdeleted_objects\x18\x02 \x01(\x04R\x0edeletedObjects\x12#\n" +
-	"\rdeleted_bytes\x18\x03 \x01(\x04R\fdeletedBytes*\xb0\x01\n" +
+	"\rdeleted_bytes\x18\x03 \x01(\x04R\fdeletedBytes*\xd3\x01\n" +
 	"\x10DeploymentAction\x12!\n" +
 	"\x1dDEPLOYMENT_ACTION_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17DEPLOYMENT_ACTION_SCALE\x10\x01\x12\x1d\n" +
 	"\x19DEPLOYMENT_ACTION_PROMOTE\x10\x02\x12\x1e\n" +
 	"\x1aDEPLOYMENT_ACTION_ROLLBACK\x10\x03\x12\x1d\n" +
-	"\x19DEPLOYMENT_ACTION_TRAFFIC\x10\x04*\xc0\x01\n" +
+	"\x19DEPLOYMENT_ACTION_TRAFFIC\x10\x04\x12!\n" +
+	"\x1dDEPLOYMENT_ACTION_CHOOSE_DATA\x10\x05*\xc0\x01\n" +
 	"\x0eScheduleAction\x12\x1f\n" +
 	"\x1bSCHEDULE_ACTION_UNSPECIFIED\x10\x00\x12\x19\n" +
 	"\x15SCHEDULE_ACTION_PAUSE\x10\x01\x12\x1a\n" +
@@ -6607,194 +6623,195 @@ var file_weir_v1_control_proto_goTypes = []any{
 	(*ModelVersion)(nil),                 // 102: weir.v1.ModelVersion
 	(*Deployment)(nil),                   // 103: weir.v1.Deployment
 	(*WorkingCopy)(nil),                  // 104: weir.v1.WorkingCopy
-	(*TrialStatus)(nil),                  // 105: weir.v1.TrialStatus
-	(*LiveFeedback)(nil),                 // 106: weir.v1.LiveFeedback
-	(*LabelStatus)(nil),                  // 107: weir.v1.LabelStatus
-	(*Rejection)(nil),                    // 108: weir.v1.Rejection
-	(*Node)(nil),                         // 109: weir.v1.Node
-	(*Coordinator)(nil),                  // 110: weir.v1.Coordinator
-	(*NamedVersion)(nil),                 // 111: weir.v1.NamedVersion
-	(RunState)(0),                        // 112: weir.v1.RunState
-	(*ScheduleAuthority)(nil),            // 113: weir.v1.ScheduleAuthority
-	(*Backfill)(nil),                     // 114: weir.v1.Backfill
-	(*Subscription)(nil),                 // 115: weir.v1.Subscription
-	(*NameUse)(nil),                      // 116: weir.v1.NameUse
-	(*Drop)(nil),                         // 117: weir.v1.Drop
-	(*LogicalTime)(nil),                  // 118: weir.v1.LogicalTime
-	(*Content)(nil),                      // 119: weir.v1.Content
-	(*TeamStoreUsage)(nil),               // 120: weir.v1.TeamStoreUsage
-	(*FindNeedsRequest)(nil),             // 121: weir.v1.FindNeedsRequest
-	(*GetOverviewRequest)(nil),           // 122: weir.v1.GetOverviewRequest
-	(*ReadFilterRequest)(nil),            // 123: weir.v1.ReadFilterRequest
-	(*ListApprovalsRequest)(nil),         // 124: weir.v1.ListApprovalsRequest
-	(*DecideApprovalRequest)(nil),        // 125: weir.v1.DecideApprovalRequest
-	(*GetProfileRequest)(nil),            // 126: weir.v1.GetProfileRequest
-	(*ListSegmentsRequest)(nil),          // 127: weir.v1.ListSegmentsRequest
-	(*EndStreamRequest)(nil),             // 128: weir.v1.EndStreamRequest
-	(*PlanFaultsRequest)(nil),            // 129: weir.v1.PlanFaultsRequest
-	(*ShowTimesRequest)(nil),             // 130: weir.v1.ShowTimesRequest
-	(*GetRunUsageRequest)(nil),           // 131: weir.v1.GetRunUsageRequest
-	(*GetNodeUsageRequest)(nil),          // 132: weir.v1.GetNodeUsageRequest
-	(*GetQueueUsageRequest)(nil),         // 133: weir.v1.GetQueueUsageRequest
-	(*ListDeploymentAlertsRequest)(nil),  // 134: weir.v1.ListDeploymentAlertsRequest
-	(*DismissAlertsRequest)(nil),         // 135: weir.v1.DismissAlertsRequest
-	(*SubmitJobRequest)(nil),             // 136: weir.v1.SubmitJobRequest
-	(*ListJobsRequest)(nil),              // 137: weir.v1.ListJobsRequest
-	(*ChangeJobsRequest)(nil),            // 138: weir.v1.ChangeJobsRequest
-	(*WatchJobRequest)(nil),              // 139: weir.v1.WatchJobRequest
-	(*ExplainRunRequest)(nil),            // 140: weir.v1.ExplainRunRequest
-	(*ReadLogLinesRequest)(nil),          // 141: weir.v1.ReadLogLinesRequest
-	(*SearchLogRequest)(nil),             // 142: weir.v1.SearchLogRequest
-	(*PreviewTableRequest)(nil),          // 143: weir.v1.PreviewTableRequest
-	(*ReadStepRequest)(nil),              // 144: weir.v1.ReadStepRequest
-	(*ListPointsRequest)(nil),            // 145: weir.v1.ListPointsRequest
-	(*ListLoopItemsRequest)(nil),         // 146: weir.v1.ListLoopItemsRequest
-	(*ReadEventsRequest)(nil),            // 147: weir.v1.ReadEventsRequest
-	(*ListCurvesRequest)(nil),            // 148: weir.v1.ListCurvesRequest
-	(*CompareRunsRequest)(nil),           // 149: weir.v1.CompareRunsRequest
-	(*GetReportRequest)(nil),             // 150: weir.v1.GetReportRequest
-	(*ListLoadRequest)(nil),              // 151: weir.v1.ListLoadRequest
-	(*ShowRecordsRequest)(nil),           // 152: weir.v1.ShowRecordsRequest
-	(*DescribeModelRequest)(nil),         // 153: weir.v1.DescribeModelRequest
-	(*PredictRequest)(nil),               // 154: weir.v1.PredictRequest
-	(*CallEndpointRequest)(nil),          // 155: weir.v1.CallEndpointRequest
-	(*ListQueueRequest)(nil),             // 156: weir.v1.ListQueueRequest
-	(*ShowSharesRequest)(nil),            // 157: weir.v1.ShowSharesRequest
-	(*SetQueueSettingsRequest)(nil),      // 158: weir.v1.SetQueueSettingsRequest
-	(*SetPriorityRequest)(nil),           // 159: weir.v1.SetPriorityRequest
-	(*DrainNodeRequest)(nil),             // 160: weir.v1.DrainNodeRequest
-	(*UndrainNodeRequest)(nil),           // 161: weir.v1.UndrainNodeRequest
-	(*WithholdGpuRequest)(nil),           // 162: weir.v1.WithholdGpuRequest
-	(*RemoveNodeRequest)(nil),            // 163: weir.v1.RemoveNodeRequest
-	(*CreateJoinTokenRequest)(nil),       // 164: weir.v1.CreateJoinTokenRequest
-	(*LabelNodeRequest)(nil),             // 165: weir.v1.LabelNodeRequest
-	(*ExamineClusterRequest)(nil),        // 166: weir.v1.ExamineClusterRequest
-	(*ShowClusterRequest)(nil),           // 167: weir.v1.ShowClusterRequest
-	(*RequireTLSRequest)(nil),            // 168: weir.v1.RequireTLSRequest
-	(*GetBucketAccessRequest)(nil),       // 169: weir.v1.GetBucketAccessRequest
-	(*ChangeBucketAccessRequest)(nil),    // 170: weir.v1.ChangeBucketAccessRequest
-	(*RotateSecretRequest)(nil),          // 171: weir.v1.RotateSecretRequest
-	(*ShareNameRequest)(nil),             // 172: weir.v1.ShareNameRequest
-	(*StartBackfillRequest)(nil),         // 173: weir.v1.StartBackfillRequest
-	(*CancelBackfillRequest)(nil),        // 174: weir.v1.CancelBackfillRequest
-	(*ListIntervalsRequest)(nil),         // 175: weir.v1.ListIntervalsRequest
-	(*CheckWorkflowRequest)(nil),         // 176: weir.v1.CheckWorkflowRequest
-	(*InspectDataRequest)(nil),           // 177: weir.v1.InspectDataRequest
-	(*ProposeWorkflowRequest)(nil),       // 178: weir.v1.ProposeWorkflowRequest
-	(*RemoveRunRequest)(nil),             // 179: weir.v1.RemoveRunRequest
-	(*RemoveCheckpointsRequest)(nil),     // 180: weir.v1.RemoveCheckpointsRequest
-	(*SetStoreQuotaRequest)(nil),         // 181: weir.v1.SetStoreQuotaRequest
-	(*WatchChangesRequest)(nil),          // 182: weir.v1.WatchChangesRequest
-	(*CreateLoginRequest)(nil),           // 183: weir.v1.CreateLoginRequest
-	(*UseLoginRequest)(nil),              // 184: weir.v1.UseLoginRequest
-	(*GetCallerRequest)(nil),             // 185: weir.v1.GetCallerRequest
-	(*CreateTokenRequest)(nil),           // 186: weir.v1.CreateTokenRequest
-	(*ListTokensRequest)(nil),            // 187: weir.v1.ListTokensRequest
-	(*RemoveTokenRequest)(nil),           // 188: weir.v1.RemoveTokenRequest
-	(*ListTeamsRequest)(nil),             // 189: weir.v1.ListTeamsRequest
-	(*ChangeTeamRequest)(nil),            // 190: weir.v1.ChangeTeamRequest
-	(*RemovePersonRequest)(nil),          // 191: weir.v1.RemovePersonRequest
-	(*SignInRequest)(nil),                // 192: weir.v1.SignInRequest
-	(*OpenTerminalRequest)(nil),          // 193: weir.v1.OpenTerminalRequest
-	(*AdmitTerminalRequest)(nil),         // 194: weir.v1.AdmitTerminalRequest
-	(*TakeTerminalRequest)(nil),          // 195: weir.v1.TakeTerminalRequest
-	(*ReadAuditRequest)(nil),             // 196: weir.v1.ReadAuditRequest
-	(*TrackRequest)(nil),                 // 197: weir.v1.TrackRequest
-	(*SetSecretRequest)(nil),             // 198: weir.v1.SetSecretRequest
-	(*ListSecretsRequest)(nil),           // 199: weir.v1.ListSecretsRequest
-	(*RemoveSecretRequest)(nil),          // 200: weir.v1.RemoveSecretRequest
-	(*PutDestinationRequest)(nil),        // 201: weir.v1.PutDestinationRequest
-	(*ListDestinationsRequest)(nil),      // 202: weir.v1.ListDestinationsRequest
-	(*RemoveDestinationRequest)(nil),     // 203: weir.v1.RemoveDestinationRequest
-	(*TestDestinationRequest)(nil),       // 204: weir.v1.TestDestinationRequest
-	(*ListNotificationsRequest)(nil),     // 205: weir.v1.ListNotificationsRequest
-	(*BackUpRequest)(nil),                // 206: weir.v1.BackUpRequest
-	(*FindNeedsResponse)(nil),            // 207: weir.v1.FindNeedsResponse
-	(*GetOverviewResponse)(nil),          // 208: weir.v1.GetOverviewResponse
-	(*ReadFilterResponse)(nil),           // 209: weir.v1.ReadFilterResponse
-	(*ListApprovalsResponse)(nil),        // 210: weir.v1.ListApprovalsResponse
-	(*DecideApprovalResponse)(nil),       // 211: weir.v1.DecideApprovalResponse
-	(*GetProfileResponse)(nil),           // 212: weir.v1.GetProfileResponse
-	(*ListSegmentsResponse)(nil),         // 213: weir.v1.ListSegmentsResponse
-	(*EndStreamResponse)(nil),            // 214: weir.v1.EndStreamResponse
-	(*PlanFaultsResponse)(nil),           // 215: weir.v1.PlanFaultsResponse
-	(*ShowTimesResponse)(nil),            // 216: weir.v1.ShowTimesResponse
-	(*GetRunUsageResponse)(nil),          // 217: weir.v1.GetRunUsageResponse
-	(*GetNodeUsageResponse)(nil),         // 218: weir.v1.GetNodeUsageResponse
-	(*GetQueueUsageResponse)(nil),        // 219: weir.v1.GetQueueUsageResponse
-	(*ListDeploymentAlertsResponse)(nil), // 220: weir.v1.ListDeploymentAlertsResponse
-	(*DismissAlertsResponse)(nil),        // 221: weir.v1.DismissAlertsResponse
-	(*SubmitJobResponse)(nil),            // 222: weir.v1.SubmitJobResponse
-	(*ListJobsResponse)(nil),             // 223: weir.v1.ListJobsResponse
-	(*ChangeJobsResponse)(nil),           // 224: weir.v1.ChangeJobsResponse
-	(*WatchJobResponse)(nil),             // 225: weir.v1.WatchJobResponse
-	(*ExplainRunResponse)(nil),           // 226: weir.v1.ExplainRunResponse
-	(*ReadLogLinesResponse)(nil),         // 227: weir.v1.ReadLogLinesResponse
-	(*SearchLogResponse)(nil),            // 228: weir.v1.SearchLogResponse
-	(*PreviewTableResponse)(nil),         // 229: weir.v1.PreviewTableResponse
-	(*ReadStepResponse)(nil),             // 230: weir.v1.ReadStepResponse
-	(*ListPointsResponse)(nil),           // 231: weir.v1.ListPointsResponse
-	(*ListLoopItemsResponse)(nil),        // 232: weir.v1.ListLoopItemsResponse
-	(*ReadEventsResponse)(nil),           // 233: weir.v1.ReadEventsResponse
-	(*ListCurvesResponse)(nil),           // 234: weir.v1.ListCurvesResponse
-	(*CompareRunsResponse)(nil),          // 235: weir.v1.CompareRunsResponse
-	(*GetReportResponse)(nil),            // 236: weir.v1.GetReportResponse
-	(*ListLoadResponse)(nil),             // 237: weir.v1.ListLoadResponse
-	(*ShowRecordsResponse)(nil),          // 238: weir.v1.ShowRecordsResponse
-	(*DescribeModelResponse)(nil),        // 239: weir.v1.DescribeModelResponse
-	(*PredictResponse)(nil),              // 240: weir.v1.PredictResponse
-	(*CallEndpointResponse)(nil),         // 241: weir.v1.CallEndpointResponse
-	(*ListQueueResponse)(nil),            // 242: weir.v1.ListQueueResponse
-	(*ShowSharesResponse)(nil),           // 243: weir.v1.ShowSharesResponse
-	(*SetQueueSettingsResponse)(nil),     // 244: weir.v1.SetQueueSettingsResponse
-	(*SetPriorityResponse)(nil),          // 245: weir.v1.SetPriorityResponse
-	(*DrainNodeResponse)(nil),            // 246: weir.v1.DrainNodeResponse
-	(*UndrainNodeResponse)(nil),          // 247: weir.v1.UndrainNodeResponse
-	(*WithholdGpuResponse)(nil),          // 248: weir.v1.WithholdGpuResponse
-	(*RemoveNodeResponse)(nil),           // 249: weir.v1.RemoveNodeResponse
-	(*CreateJoinTokenResponse)(nil),      // 250: weir.v1.CreateJoinTokenResponse
-	(*LabelNodeResponse)(nil),            // 251: weir.v1.LabelNodeResponse
-	(*ExamineClusterResponse)(nil),       // 252: weir.v1.ExamineClusterResponse
-	(*ShowClusterResponse)(nil),          // 253: weir.v1.ShowClusterResponse
-	(*RequireTLSResponse)(nil),           // 254: weir.v1.RequireTLSResponse
-	(*GetBucketAccessResponse)(nil),      // 255: weir.v1.GetBucketAccessResponse
-	(*ChangeBucketAccessResponse)(nil),   // 256: weir.v1.ChangeBucketAccessResponse
-	(*RotateSecretResponse)(nil),         // 257: weir.v1.RotateSecretResponse
-	(*ShareNameResponse)(nil),            // 258: weir.v1.ShareNameResponse
-	(*StartBackfillResponse)(nil),        // 259: weir.v1.StartBackfillResponse
-	(*CancelBackfillResponse)(nil),       // 260: weir.v1.CancelBackfillResponse
-	(*ListIntervalsResponse)(nil),        // 261: weir.v1.ListIntervalsResponse
-	(*CheckWorkflowResponse)(nil),        // 262: weir.v1.CheckWorkflowResponse
-	(*InspectDataResponse)(nil),          // 263: weir.v1.InspectDataResponse
-	(*ProposeWorkflowResponse)(nil),      // 264: weir.v1.ProposeWorkflowResponse
-	(*RemoveRunResponse)(nil),            // 265: weir.v1.RemoveRunResponse
-	(*RemoveCheckpointsResponse)(nil),    // 266: weir.v1.RemoveCheckpointsResponse
-	(*SetStoreQuotaResponse)(nil),        // 267: weir.v1.SetStoreQuotaResponse
-	(*WatchChangesResponse)(nil),         // 268: weir.v1.WatchChangesResponse
-	(*CreateLoginResponse)(nil),          // 269: weir.v1.CreateLoginResponse
-	(*UseLoginResponse)(nil),             // 270: weir.v1.UseLoginResponse
-	(*GetCallerResponse)(nil),            // 271: weir.v1.GetCallerResponse
-	(*CreateTokenResponse)(nil),          // 272: weir.v1.CreateTokenResponse
-	(*ListTokensResponse)(nil),           // 273: weir.v1.ListTokensResponse
-	(*RemoveTokenResponse)(nil),          // 274: weir.v1.RemoveTokenResponse
-	(*ListTeamsResponse)(nil),            // 275: weir.v1.ListTeamsResponse
-	(*ChangeTeamResponse)(nil),           // 276: weir.v1.ChangeTeamResponse
-	(*RemovePersonResponse)(nil),         // 277: weir.v1.RemovePersonResponse
-	(*SignInResponse)(nil),               // 278: weir.v1.SignInResponse
-	(*OpenTerminalResponse)(nil),         // 279: weir.v1.OpenTerminalResponse
-	(*AdmitTerminalResponse)(nil),        // 280: weir.v1.AdmitTerminalResponse
-	(*TakeTerminalResponse)(nil),         // 281: weir.v1.TakeTerminalResponse
-	(*ReadAuditResponse)(nil),            // 282: weir.v1.ReadAuditResponse
-	(*TrackResponse)(nil),                // 283: weir.v1.TrackResponse
-	(*SetSecretResponse)(nil),            // 284: weir.v1.SetSecretResponse
-	(*ListSecretsResponse)(nil),          // 285: weir.v1.ListSecretsResponse
-	(*RemoveSecretResponse)(nil),         // 286: weir.v1.RemoveSecretResponse
-	(*PutDestinationResponse)(nil),       // 287: weir.v1.PutDestinationResponse
-	(*ListDestinationsResponse)(nil),     // 288: weir.v1.ListDestinationsResponse
-	(*RemoveDestinationResponse)(nil),    // 289: weir.v1.RemoveDestinationResponse
-	(*TestDestinationResponse)(nil),      // 290: weir.v1.TestDestinationResponse
-	(*ListNotificationsResponse)(nil),    // 291: weir.v1.ListNotificationsResponse
-	(*BackUpResponse)(nil),               // 292: weir.v1.BackUpResponse
+	(DataChoice)(0),                      // 105: weir.v1.DataChoice
+	(*TrialStatus)(nil),                  // 106: weir.v1.TrialStatus
+	(*LiveFeedback)(nil),                 // 107: weir.v1.LiveFeedback
+	(*LabelStatus)(nil),                  // 108: weir.v1.LabelStatus
+	(*Rejection)(nil),                    // 109: weir.v1.Rejection
+	(*Node)(nil),                         // 110: weir.v1.Node
+	(*Coordinator)(nil),                  // 111: weir.v1.Coordinator
+	(*NamedVersion)(nil),                 // 112: weir.v1.NamedVersion
+	(RunState)(0),                        // 113: weir.v1.RunState
+	(*ScheduleAuthority)(nil),            // 114: weir.v1.ScheduleAuthority
+	(*Backfill)(nil),                     // 115: weir.v1.Backfill
+	(*Subscription)(nil),                 // 116: weir.v1.Subscription
+	(*NameUse)(nil),                      // 117: weir.v1.NameUse
+	(*Drop)(nil),                         // 118: weir.v1.Drop
+	(*LogicalTime)(nil),                  // 119: weir.v1.LogicalTime
+	(*Content)(nil),                      // 120: weir.v1.Content
+	(*TeamStoreUsage)(nil),               // 121: weir.v1.TeamStoreUsage
+	(*FindNeedsRequest)(nil),             // 122: weir.v1.FindNeedsRequest
+	(*GetOverviewRequest)(nil),           // 123: weir.v1.GetOverviewRequest
+	(*ReadFilterRequest)(nil),            // 124: weir.v1.ReadFilterRequest
+	(*ListApprovalsRequest)(nil),         // 125: weir.v1.ListApprovalsRequest
+	(*DecideApprovalRequest)(nil),        // 126: weir.v1.DecideApprovalRequest
+	(*GetProfileRequest)(nil),            // 127: weir.v1.GetProfileRequest
+	(*ListSegmentsRequest)(nil),          // 128: weir.v1.ListSegmentsRequest
+	(*EndStreamRequest)(nil),             // 129: weir.v1.EndStreamRequest
+	(*PlanFaultsRequest)(nil),            // 130: weir.v1.PlanFaultsRequest
+	(*ShowTimesRequest)(nil),             // 131: weir.v1.ShowTimesRequest
+	(*GetRunUsageRequest)(nil),           // 132: weir.v1.GetRunUsageRequest
+	(*GetNodeUsageRequest)(nil),          // 133: weir.v1.GetNodeUsageRequest
+	(*GetQueueUsageRequest)(nil),         // 134: weir.v1.GetQueueUsageRequest
+	(*ListDeploymentAlertsRequest)(nil),  // 135: weir.v1.ListDeploymentAlertsRequest
+	(*DismissAlertsRequest)(nil),         // 136: weir.v1.DismissAlertsRequest
+	(*SubmitJobRequest)(nil),             // 137: weir.v1.SubmitJobRequest
+	(*ListJobsRequest)(nil),              // 138: weir.v1.ListJobsRequest
+	(*ChangeJobsRequest)(nil),            // 139: weir.v1.ChangeJobsRequest
+	(*WatchJobRequest)(nil),              // 140: weir.v1.WatchJobRequest
+	(*ExplainRunRequest)(nil),            // 141: weir.v1.ExplainRunRequest
+	(*ReadLogLinesRequest)(nil),          // 142: weir.v1.ReadLogLinesRequest
+	(*SearchLogRequest)(nil),             // 143: weir.v1.SearchLogRequest
+	(*PreviewTableRequest)(nil),          // 144: weir.v1.PreviewTableRequest
+	(*ReadStepRequest)(nil),              // 145: weir.v1.ReadStepRequest
+	(*ListPointsRequest)(nil),            // 146: weir.v1.ListPointsRequest
+	(*ListLoopItemsRequest)(nil),         // 147: weir.v1.ListLoopItemsRequest
+	(*ReadEventsRequest)(nil),            // 148: weir.v1.ReadEventsRequest
+	(*ListCurvesRequest)(nil),            // 149: weir.v1.ListCurvesRequest
+	(*CompareRunsRequest)(nil),           // 150: weir.v1.CompareRunsRequest
+	(*GetReportRequest)(nil),             // 151: weir.v1.GetReportRequest
+	(*ListLoadRequest)(nil),              // 152: weir.v1.ListLoadRequest
+	(*ShowRecordsRequest)(nil),           // 153: weir.v1.ShowRecordsRequest
+	(*DescribeModelRequest)(nil),         // 154: weir.v1.DescribeModelRequest
+	(*PredictRequest)(nil),               // 155: weir.v1.PredictRequest
+	(*CallEndpointRequest)(nil),          // 156: weir.v1.CallEndpointRequest
+	(*ListQueueRequest)(nil),             // 157: weir.v1.ListQueueRequest
+	(*ShowSharesRequest)(nil),            // 158: weir.v1.ShowSharesRequest
+	(*SetQueueSettingsRequest)(nil),      // 159: weir.v1.SetQueueSettingsRequest
+	(*SetPriorityRequest)(nil),           // 160: weir.v1.SetPriorityRequest
+	(*DrainNodeRequest)(nil),             // 161: weir.v1.DrainNodeRequest
+	(*UndrainNodeRequest)(nil),           // 162: weir.v1.UndrainNodeRequest
+	(*WithholdGpuRequest)(nil),           // 163: weir.v1.WithholdGpuRequest
+	(*RemoveNodeRequest)(nil),            // 164: weir.v1.RemoveNodeRequest
+	(*CreateJoinTokenRequest)(nil),       // 165: weir.v1.CreateJoinTokenRequest
+	(*LabelNodeRequest)(nil),             // 166: weir.v1.LabelNodeRequest
+	(*ExamineClusterRequest)(nil),        // 167: weir.v1.ExamineClusterRequest
+	(*ShowClusterRequest)(nil),           // 168: weir.v1.ShowClusterRequest
+	(*RequireTLSRequest)(nil),            // 169: weir.v1.RequireTLSRequest
+	(*GetBucketAccessRequest)(nil),       // 170: weir.v1.GetBucketAccessRequest
+	(*ChangeBucketAccessRequest)(nil),    // 171: weir.v1.ChangeBucketAccessRequest
+	(*RotateSecretRequest)(nil),          // 172: weir.v1.RotateSecretRequest
+	(*ShareNameRequest)(nil),             // 173: weir.v1.ShareNameRequest
+	(*StartBackfillRequest)(nil),         // 174: weir.v1.StartBackfillRequest
+	(*CancelBackfillRequest)(nil),        // 175: weir.v1.CancelBackfillRequest
+	(*ListIntervalsRequest)(nil),         // 176: weir.v1.ListIntervalsRequest
+	(*CheckWorkflowRequest)(nil),         // 177: weir.v1.CheckWorkflowRequest
+	(*InspectDataRequest)(nil),           // 178: weir.v1.InspectDataRequest
+	(*ProposeWorkflowRequest)(nil),       // 179: weir.v1.ProposeWorkflowRequest
+	(*RemoveRunRequest)(nil),             // 180: weir.v1.RemoveRunRequest
+	(*RemoveCheckpointsRequest)(nil),     // 181: weir.v1.RemoveCheckpointsRequest
+	(*SetStoreQuotaRequest)(nil),         // 182: weir.v1.SetStoreQuotaRequest
+	(*WatchChangesRequest)(nil),          // 183: weir.v1.WatchChangesRequest
+	(*CreateLoginRequest)(nil),           // 184: weir.v1.CreateLoginRequest
+	(*UseLoginRequest)(nil),              // 185: weir.v1.UseLoginRequest
+	(*GetCallerRequest)(nil),             // 186: weir.v1.GetCallerRequest
+	(*CreateTokenRequest)(nil),           // 187: weir.v1.CreateTokenRequest
+	(*ListTokensRequest)(nil),            // 188: weir.v1.ListTokensRequest
+	(*RemoveTokenRequest)(nil),           // 189: weir.v1.RemoveTokenRequest
+	(*ListTeamsRequest)(nil),             // 190: weir.v1.ListTeamsRequest
+	(*ChangeTeamRequest)(nil),            // 191: weir.v1.ChangeTeamRequest
+	(*RemovePersonRequest)(nil),          // 192: weir.v1.RemovePersonRequest
+	(*SignInRequest)(nil),                // 193: weir.v1.SignInRequest
+	(*OpenTerminalRequest)(nil),          // 194: weir.v1.OpenTerminalRequest
+	(*AdmitTerminalRequest)(nil),         // 195: weir.v1.AdmitTerminalRequest
+	(*TakeTerminalRequest)(nil),          // 196: weir.v1.TakeTerminalRequest
+	(*ReadAuditRequest)(nil),             // 197: weir.v1.ReadAuditRequest
+	(*TrackRequest)(nil),                 // 198: weir.v1.TrackRequest
+	(*SetSecretRequest)(nil),             // 199: weir.v1.SetSecretRequest
+	(*ListSecretsRequest)(nil),           // 200: weir.v1.ListSecretsRequest
+	(*RemoveSecretRequest)(nil),          // 201: weir.v1.RemoveSecretRequest
+	(*PutDestinationRequest)(nil),        // 202: weir.v1.PutDestinationRequest
+	(*ListDestinationsRequest)(nil),      // 203: weir.v1.ListDestinationsRequest
+	(*RemoveDestinationRequest)(nil),     // 204: weir.v1.RemoveDestinationRequest
+	(*TestDestinationRequest)(nil),       // 205: weir.v1.TestDestinationRequest
+	(*ListNotificationsRequest)(nil),     // 206: weir.v1.ListNotificationsRequest
+	(*BackUpRequest)(nil),                // 207: weir.v1.BackUpRequest
+	(*FindNeedsResponse)(nil),            // 208: weir.v1.FindNeedsResponse
+	(*GetOverviewResponse)(nil),          // 209: weir.v1.GetOverviewResponse
+	(*ReadFilterResponse)(nil),           // 210: weir.v1.ReadFilterResponse
+	(*ListApprovalsResponse)(nil),        // 211: weir.v1.ListApprovalsResponse
+	(*DecideApprovalResponse)(nil),       // 212: weir.v1.DecideApprovalResponse
+	(*GetProfileResponse)(nil),           // 213: weir.v1.GetProfileResponse
+	(*ListSegmentsResponse)(nil),         // 214: weir.v1.ListSegmentsResponse
+	(*EndStreamResponse)(nil),            // 215: weir.v1.EndStreamResponse
+	(*PlanFaultsResponse)(nil),           // 216: weir.v1.PlanFaultsResponse
+	(*ShowTimesResponse)(nil),            // 217: weir.v1.ShowTimesResponse
+	(*GetRunUsageResponse)(nil),          // 218: weir.v1.GetRunUsageResponse
+	(*GetNodeUsageResponse)(nil),         // 219: weir.v1.GetNodeUsageResponse
+	(*GetQueueUsageResponse)(nil),        // 220: weir.v1.GetQueueUsageResponse
+	(*ListDeploymentAlertsResponse)(nil), // 221: weir.v1.ListDeploymentAlertsResponse
+	(*DismissAlertsResponse)(nil),        // 222: weir.v1.DismissAlertsResponse
+	(*SubmitJobResponse)(nil),            // 223: weir.v1.SubmitJobResponse
+	(*ListJobsResponse)(nil),             // 224: weir.v1.ListJobsResponse
+	(*ChangeJobsResponse)(nil),           // 225: weir.v1.ChangeJobsResponse
+	(*WatchJobResponse)(nil),             // 226: weir.v1.WatchJobResponse
+	(*ExplainRunResponse)(nil),           // 227: weir.v1.ExplainRunResponse
+	(*ReadLogLinesResponse)(nil),         // 228: weir.v1.ReadLogLinesResponse
+	(*SearchLogResponse)(nil),            // 229: weir.v1.SearchLogResponse
+	(*PreviewTableResponse)(nil),         // 230: weir.v1.PreviewTableResponse
+	(*ReadStepResponse)(nil),             // 231: weir.v1.ReadStepResponse
+	(*ListPointsResponse)(nil),           // 232: weir.v1.ListPointsResponse
+	(*ListLoopItemsResponse)(nil),        // 233: weir.v1.ListLoopItemsResponse
+	(*ReadEventsResponse)(nil),           // 234: weir.v1.ReadEventsResponse
+	(*ListCurvesResponse)(nil),           // 235: weir.v1.ListCurvesResponse
+	(*CompareRunsResponse)(nil),          // 236: weir.v1.CompareRunsResponse
+	(*GetReportResponse)(nil),            // 237: weir.v1.GetReportResponse
+	(*ListLoadResponse)(nil),             // 238: weir.v1.ListLoadResponse
+	(*ShowRecordsResponse)(nil),          // 239: weir.v1.ShowRecordsResponse
+	(*DescribeModelResponse)(nil),        // 240: weir.v1.DescribeModelResponse
+	(*PredictResponse)(nil),              // 241: weir.v1.PredictResponse
+	(*CallEndpointResponse)(nil),         // 242: weir.v1.CallEndpointResponse
+	(*ListQueueResponse)(nil),            // 243: weir.v1.ListQueueResponse
+	(*ShowSharesResponse)(nil),           // 244: weir.v1.ShowSharesResponse
+	(*SetQueueSettingsResponse)(nil),     // 245: weir.v1.SetQueueSettingsResponse
+	(*SetPriorityResponse)(nil),          // 246: weir.v1.SetPriorityResponse
+	(*DrainNodeResponse)(nil),            // 247: weir.v1.DrainNodeResponse
+	(*UndrainNodeResponse)(nil),          // 248: weir.v1.UndrainNodeResponse
+	(*WithholdGpuResponse)(nil),          // 249: weir.v1.WithholdGpuResponse
+	(*RemoveNodeResponse)(nil),           // 250: weir.v1.RemoveNodeResponse
+	(*CreateJoinTokenResponse)(nil),      // 251: weir.v1.CreateJoinTokenResponse
+	(*LabelNodeResponse)(nil),            // 252: weir.v1.LabelNodeResponse
+	(*ExamineClusterResponse)(nil),       // 253: weir.v1.ExamineClusterResponse
+	(*ShowClusterResponse)(nil),          // 254: weir.v1.ShowClusterResponse
+	(*RequireTLSResponse)(nil),           // 255: weir.v1.RequireTLSResponse
+	(*GetBucketAccessResponse)(nil),      // 256: weir.v1.GetBucketAccessResponse
+	(*ChangeBucketAccessResponse)(nil),   // 257: weir.v1.ChangeBucketAccessResponse
+	(*RotateSecretResponse)(nil),         // 258: weir.v1.RotateSecretResponse
+	(*ShareNameResponse)(nil),            // 259: weir.v1.ShareNameResponse
+	(*StartBackfillResponse)(nil),        // 260: weir.v1.StartBackfillResponse
+	(*CancelBackfillResponse)(nil),       // 261: weir.v1.CancelBackfillResponse
+	(*ListIntervalsResponse)(nil),        // 262: weir.v1.ListIntervalsResponse
+	(*CheckWorkflowResponse)(nil),        // 263: weir.v1.CheckWorkflowResponse
+	(*InspectDataResponse)(nil),          // 264: weir.v1.InspectDataResponse
+	(*ProposeWorkflowResponse)(nil),      // 265: weir.v1.ProposeWorkflowResponse
+	(*RemoveRunResponse)(nil),            // 266: weir.v1.RemoveRunResponse
+	(*RemoveCheckpointsResponse)(nil),    // 267: weir.v1.RemoveCheckpointsResponse
+	(*SetStoreQuotaResponse)(nil),        // 268: weir.v1.SetStoreQuotaResponse
+	(*WatchChangesResponse)(nil),         // 269: weir.v1.WatchChangesResponse
+	(*CreateLoginResponse)(nil),          // 270: weir.v1.CreateLoginResponse
+	(*UseLoginResponse)(nil),             // 271: weir.v1.UseLoginResponse
+	(*GetCallerResponse)(nil),            // 272: weir.v1.GetCallerResponse
+	(*CreateTokenResponse)(nil),          // 273: weir.v1.CreateTokenResponse
+	(*ListTokensResponse)(nil),           // 274: weir.v1.ListTokensResponse
+	(*RemoveTokenResponse)(nil),          // 275: weir.v1.RemoveTokenResponse
+	(*ListTeamsResponse)(nil),            // 276: weir.v1.ListTeamsResponse
+	(*ChangeTeamResponse)(nil),           // 277: weir.v1.ChangeTeamResponse
+	(*RemovePersonResponse)(nil),         // 278: weir.v1.RemovePersonResponse
+	(*SignInResponse)(nil),               // 279: weir.v1.SignInResponse
+	(*OpenTerminalResponse)(nil),         // 280: weir.v1.OpenTerminalResponse
+	(*AdmitTerminalResponse)(nil),        // 281: weir.v1.AdmitTerminalResponse
+	(*TakeTerminalResponse)(nil),         // 282: weir.v1.TakeTerminalResponse
+	(*ReadAuditResponse)(nil),            // 283: weir.v1.ReadAuditResponse
+	(*TrackResponse)(nil),                // 284: weir.v1.TrackResponse
+	(*SetSecretResponse)(nil),            // 285: weir.v1.SetSecretResponse
+	(*ListSecretsResponse)(nil),          // 286: weir.v1.ListSecretsResponse
+	(*RemoveSecretResponse)(nil),         // 287: weir.v1.RemoveSecretResponse
+	(*PutDestinationResponse)(nil),       // 288: weir.v1.PutDestinationResponse
+	(*ListDestinationsResponse)(nil),     // 289: weir.v1.ListDestinationsResponse
+	(*RemoveDestinationResponse)(nil),    // 290: weir.v1.RemoveDestinationResponse
+	(*TestDestinationResponse)(nil),      // 291: weir.v1.TestDestinationResponse
+	(*ListNotificationsResponse)(nil),    // 292: weir.v1.ListNotificationsResponse
+	(*BackUpResponse)(nil),               // 293: weir.v1.BackUpResponse
 }
 var file_weir_v1_control_proto_depIdxs = []int32{
 	84,  // 0: weir.v1.SubmitRunRequest.inputs:type_name -> weir.v1.SubmitRunRequest.InputsEntry
@@ -6835,302 +6852,303 @@ var file_weir_v1_control_proto_depIdxs = []int32{
 	40,  // 35: weir.v1.ListDeploymentsResponse.shown:type_name -> weir.v1.ShowDeploymentResponse
 	104, // 36: weir.v1.DeployResponse.working_copies:type_name -> weir.v1.WorkingCopy
 	0,   // 37: weir.v1.ChangeDeploymentRequest.action:type_name -> weir.v1.DeploymentAction
-	103, // 38: weir.v1.ChangeDeploymentResponse.deployment:type_name -> weir.v1.Deployment
-	103, // 39: weir.v1.ShowDeploymentResponse.deployment:type_name -> weir.v1.Deployment
-	41,  // 40: weir.v1.ShowDeploymentResponse.versions:type_name -> weir.v1.VersionFigures
-	105, // 41: weir.v1.ShowDeploymentResponse.trial:type_name -> weir.v1.TrialStatus
-	106, // 42: weir.v1.ShowDeploymentResponse.feedback:type_name -> weir.v1.LiveFeedback
-	107, // 43: weir.v1.ShowDeploymentResponse.labels:type_name -> weir.v1.LabelStatus
-	108, // 44: weir.v1.VersionFigures.top_rejection:type_name -> weir.v1.Rejection
-	109, // 45: weir.v1.ListNodesResponse.nodes:type_name -> weir.v1.Node
-	110, // 46: weir.v1.GetClusterResponse.coordinators:type_name -> weir.v1.Coordinator
-	110, // 47: weir.v1.JoinClusterRequest.coordinator:type_name -> weir.v1.Coordinator
-	111, // 48: weir.v1.AddVersionRequest.version:type_name -> weir.v1.NamedVersion
-	111, // 49: weir.v1.AddVersionResponse.version:type_name -> weir.v1.NamedVersion
-	111, // 50: weir.v1.ListVersionsResponse.versions:type_name -> weir.v1.NamedVersion
-	3,   // 51: weir.v1.Schedule.request:type_name -> weir.v1.SubmitRunRequest
-	60,  // 52: weir.v1.Schedule.starts:type_name -> weir.v1.Start
-	100, // 53: weir.v1.Schedule.created_at:type_name -> google.protobuf.Timestamp
-	100, // 54: weir.v1.Schedule.decided:type_name -> google.protobuf.Timestamp
-	61,  // 55: weir.v1.Schedule.waiting:type_name -> weir.v1.Firing
-	100, // 56: weir.v1.Schedule.run_at:type_name -> google.protobuf.Timestamp
-	100, // 57: weir.v1.Schedule.next:type_name -> google.protobuf.Timestamp
-	112, // 58: weir.v1.Schedule.run_state:type_name -> weir.v1.RunState
-	113, // 59: weir.v1.Schedule.authority:type_name -> weir.v1.ScheduleAuthority
-	114, // 60: weir.v1.Schedule.backfill:type_name -> weir.v1.Backfill
-	115, // 61: weir.v1.Schedule.notify:type_name -> weir.v1.Subscription
-	116, // 62: weir.v1.Schedule.names:type_name -> weir.v1.NameUse
-	117, // 63: weir.v1.Schedule.drops:type_name -> weir.v1.Drop
-	117, // 64: weir.v1.Schedule.unreported:type_name -> weir.v1.Drop
-	100, // 65: weir.v1.Schedule.restored_at:type_name -> google.protobuf.Timestamp
-	100, // 66: weir.v1.Schedule.since:type_name -> google.protobuf.Timestamp
-	59,  // 67: weir.v1.Schedule.earlier:type_name -> weir.v1.EarlierTriggers
-	60,  // 68: weir.v1.EarlierTriggers.starts:type_name -> weir.v1.Start
-	100, // 69: weir.v1.EarlierTriggers.since:type_name -> google.protobuf.Timestamp
-	100, // 70: weir.v1.EarlierTriggers.until:type_name -> google.protobuf.Timestamp
-	100, // 71: weir.v1.Firing.time:type_name -> google.protobuf.Timestamp
-	116, // 72: weir.v1.Firing.version:type_name -> weir.v1.NameUse
-	118, // 73: weir.v1.Firing.logical_time:type_name -> weir.v1.LogicalTime
-	100, // 74: weir.v1.Firing.deadline_at:type_name -> google.protobuf.Timestamp
-	3,   // 75: weir.v1.PutScheduleRequest.run:type_name -> weir.v1.SubmitRunRequest
-	58,  // 76: weir.v1.PutScheduleResponse.schedule:type_name -> weir.v1.Schedule
-	118, // 77: weir.v1.PutScheduleResponse.transition:type_name -> weir.v1.LogicalTime
-	58,  // 78: weir.v1.ListSchedulesResponse.schedules:type_name -> weir.v1.Schedule
-	1,   // 79: weir.v1.ChangeScheduleRequest.action:type_name -> weir.v1.ScheduleAction
-	91,  // 80: weir.v1.LocateFilesRequest.files:type_name -> weir.v1.InputFile
-	71,  // 81: weir.v1.StoreObjectsRequest.joined:type_name -> weir.v1.JoinedObject
-	119, // 82: weir.v1.JoinedObject.content:type_name -> weir.v1.Content
-	77,  // 83: weir.v1.ShowStoreResponse.shares:type_name -> weir.v1.StoreShare
-	78,  // 84: weir.v1.ShowStoreResponse.doomed:type_name -> weir.v1.StoredObject
-	120, // 85: weir.v1.ShowStoreResponse.teams:type_name -> weir.v1.TeamStoreUsage
-	100, // 86: weir.v1.StoredObject.used_at:type_name -> google.protobuf.Timestamp
-	81,  // 87: weir.v1.CheckStoreResponse.problems:type_name -> weir.v1.StoreProblem
-	78,  // 88: weir.v1.PruneStoreResponse.deleted:type_name -> weir.v1.StoredObject
-	3,   // 89: weir.v1.Control.SubmitRun:input_type -> weir.v1.SubmitRunRequest
-	121, // 90: weir.v1.Control.FindNeeds:input_type -> weir.v1.FindNeedsRequest
-	7,   // 91: weir.v1.Control.GetRun:input_type -> weir.v1.GetRunRequest
-	9,   // 92: weir.v1.Control.ListRuns:input_type -> weir.v1.ListRunsRequest
-	122, // 93: weir.v1.Control.GetOverview:input_type -> weir.v1.GetOverviewRequest
-	123, // 94: weir.v1.Control.ReadFilter:input_type -> weir.v1.ReadFilterRequest
-	11,  // 95: weir.v1.Control.WatchRun:input_type -> weir.v1.WatchRunRequest
-	13,  // 96: weir.v1.Control.CancelRun:input_type -> weir.v1.CancelRunRequest
-	15,  // 97: weir.v1.Control.RetryRun:input_type -> weir.v1.RetryRunRequest
-	124, // 98: weir.v1.Control.ListApprovals:input_type -> weir.v1.ListApprovalsRequest
-	125, // 99: weir.v1.Control.DecideApproval:input_type -> weir.v1.DecideApprovalRequest
-	17,  // 100: weir.v1.Control.ScaleRun:input_type -> weir.v1.ScaleRunRequest
-	126, // 101: weir.v1.Control.GetProfile:input_type -> weir.v1.GetProfileRequest
-	127, // 102: weir.v1.Control.ListSegments:input_type -> weir.v1.ListSegmentsRequest
-	128, // 103: weir.v1.Control.EndStream:input_type -> weir.v1.EndStreamRequest
-	129, // 104: weir.v1.Control.PlanFaults:input_type -> weir.v1.PlanFaultsRequest
-	19,  // 105: weir.v1.Control.LabelRun:input_type -> weir.v1.LabelRunRequest
-	130, // 106: weir.v1.Control.ShowTimes:input_type -> weir.v1.ShowTimesRequest
-	131, // 107: weir.v1.Control.GetRunUsage:input_type -> weir.v1.GetRunUsageRequest
-	132, // 108: weir.v1.Control.GetNodeUsage:input_type -> weir.v1.GetNodeUsageRequest
-	133, // 109: weir.v1.Control.GetQueueUsage:input_type -> weir.v1.GetQueueUsageRequest
-	134, // 110: weir.v1.Control.ListDeploymentAlerts:input_type -> weir.v1.ListDeploymentAlertsRequest
-	135, // 111: weir.v1.Control.DismissAlerts:input_type -> weir.v1.DismissAlertsRequest
-	136, // 112: weir.v1.Control.SubmitJob:input_type -> weir.v1.SubmitJobRequest
-	137, // 113: weir.v1.Control.ListJobs:input_type -> weir.v1.ListJobsRequest
-	138, // 114: weir.v1.Control.ChangeJobs:input_type -> weir.v1.ChangeJobsRequest
-	139, // 115: weir.v1.Control.WatchJob:input_type -> weir.v1.WatchJobRequest
-	21,  // 116: weir.v1.Control.ReadLogs:input_type -> weir.v1.ReadLogsRequest
-	140, // 117: weir.v1.Control.ExplainRun:input_type -> weir.v1.ExplainRunRequest
-	141, // 118: weir.v1.Control.ReadLogLines:input_type -> weir.v1.ReadLogLinesRequest
-	142, // 119: weir.v1.Control.SearchLog:input_type -> weir.v1.SearchLogRequest
-	24,  // 120: weir.v1.Control.ReadFile:input_type -> weir.v1.ReadFileRequest
-	143, // 121: weir.v1.Control.PreviewTable:input_type -> weir.v1.PreviewTableRequest
-	144, // 122: weir.v1.Control.ReadStep:input_type -> weir.v1.ReadStepRequest
-	145, // 123: weir.v1.Control.ListPoints:input_type -> weir.v1.ListPointsRequest
-	146, // 124: weir.v1.Control.ListLoopItems:input_type -> weir.v1.ListLoopItemsRequest
-	147, // 125: weir.v1.Control.ReadEvents:input_type -> weir.v1.ReadEventsRequest
-	148, // 126: weir.v1.Control.ListCurves:input_type -> weir.v1.ListCurvesRequest
-	149, // 127: weir.v1.Control.CompareRuns:input_type -> weir.v1.CompareRunsRequest
-	26,  // 128: weir.v1.Control.ListCheckpoints:input_type -> weir.v1.ListCheckpointsRequest
-	28,  // 129: weir.v1.Control.ListModels:input_type -> weir.v1.ListModelsRequest
-	150, // 130: weir.v1.Control.GetReport:input_type -> weir.v1.GetReportRequest
-	31,  // 131: weir.v1.Control.ListDeployments:input_type -> weir.v1.ListDeploymentsRequest
-	33,  // 132: weir.v1.Control.DeleteDeployment:input_type -> weir.v1.DeleteDeploymentRequest
-	35,  // 133: weir.v1.Control.Deploy:input_type -> weir.v1.DeployRequest
-	37,  // 134: weir.v1.Control.ChangeDeployment:input_type -> weir.v1.ChangeDeploymentRequest
-	39,  // 135: weir.v1.Control.ShowDeployment:input_type -> weir.v1.ShowDeploymentRequest
-	151, // 136: weir.v1.Control.ListLoad:input_type -> weir.v1.ListLoadRequest
-	152, // 137: weir.v1.Control.ShowRecords:input_type -> weir.v1.ShowRecordsRequest
-	153, // 138: weir.v1.Control.DescribeModel:input_type -> weir.v1.DescribeModelRequest
-	154, // 139: weir.v1.Control.Predict:input_type -> weir.v1.PredictRequest
-	155, // 140: weir.v1.Control.CallEndpoint:input_type -> weir.v1.CallEndpointRequest
-	156, // 141: weir.v1.Control.ListQueue:input_type -> weir.v1.ListQueueRequest
-	157, // 142: weir.v1.Control.ShowShares:input_type -> weir.v1.ShowSharesRequest
-	158, // 143: weir.v1.Control.SetQueueSettings:input_type -> weir.v1.SetQueueSettingsRequest
-	159, // 144: weir.v1.Control.SetPriority:input_type -> weir.v1.SetPriorityRequest
-	42,  // 145: weir.v1.Control.ListNodes:input_type -> weir.v1.ListNodesRequest
-	160, // 146: weir.v1.Control.DrainNode:input_type -> weir.v1.DrainNodeRequest
-	161, // 147: weir.v1.Control.UndrainNode:input_type -> weir.v1.UndrainNodeRequest
-	162, // 148: weir.v1.Control.WithholdGpu:input_type -> weir.v1.WithholdGpuRequest
-	163, // 149: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
-	164, // 150: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
-	165, // 151: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
-	166, // 152: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
-	44,  // 153: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
-	167, // 154: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
-	46,  // 155: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
-	48,  // 156: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
-	168, // 157: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
-	169, // 158: weir.v1.Control.GetBucketAccess:input_type -> weir.v1.GetBucketAccessRequest
-	170, // 159: weir.v1.Control.ChangeBucketAccess:input_type -> weir.v1.ChangeBucketAccessRequest
-	171, // 160: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
-	50,  // 161: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
-	52,  // 162: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
-	54,  // 163: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
-	56,  // 164: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
-	172, // 165: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
-	62,  // 166: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
-	64,  // 167: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
-	66,  // 168: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
-	173, // 169: weir.v1.Control.StartBackfill:input_type -> weir.v1.StartBackfillRequest
-	174, // 170: weir.v1.Control.CancelBackfill:input_type -> weir.v1.CancelBackfillRequest
-	175, // 171: weir.v1.Control.ListIntervals:input_type -> weir.v1.ListIntervalsRequest
-	176, // 172: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
-	177, // 173: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
-	178, // 174: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
-	68,  // 175: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
-	70,  // 176: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
-	73,  // 177: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
-	75,  // 178: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
-	82,  // 179: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
-	79,  // 180: weir.v1.Control.CheckStore:input_type -> weir.v1.CheckStoreRequest
-	179, // 181: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
-	180, // 182: weir.v1.Control.RemoveCheckpoints:input_type -> weir.v1.RemoveCheckpointsRequest
-	181, // 183: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
-	182, // 184: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
-	183, // 185: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
-	184, // 186: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
-	185, // 187: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
-	186, // 188: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
-	187, // 189: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
-	188, // 190: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
-	189, // 191: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
-	190, // 192: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
-	191, // 193: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
-	192, // 194: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
-	193, // 195: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
-	194, // 196: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
-	195, // 197: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
-	196, // 198: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
-	197, // 199: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
-	198, // 200: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
-	199, // 201: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
-	200, // 202: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
-	201, // 203: weir.v1.Control.PutDestination:input_type -> weir.v1.PutDestinationRequest
-	202, // 204: weir.v1.Control.ListDestinations:input_type -> weir.v1.ListDestinationsRequest
-	203, // 205: weir.v1.Control.RemoveDestination:input_type -> weir.v1.RemoveDestinationRequest
-	204, // 206: weir.v1.Control.TestDestination:input_type -> weir.v1.TestDestinationRequest
-	205, // 207: weir.v1.Control.ListNotifications:input_type -> weir.v1.ListNotificationsRequest
-	206, // 208: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
-	6,   // 209: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
-	207, // 210: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
-	8,   // 211: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
-	10,  // 212: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
-	208, // 213: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
-	209, // 214: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
-	12,  // 215: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
-	14,  // 216: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
-	16,  // 217: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
-	210, // 218: weir.v1.Control.ListApprovals:output_type -> weir.v1.ListApprovalsResponse
-	211, // 219: weir.v1.Control.DecideApproval:output_type -> weir.v1.DecideApprovalResponse
-	18,  // 220: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
-	212, // 221: weir.v1.Control.GetProfile:output_type -> weir.v1.GetProfileResponse
-	213, // 222: weir.v1.Control.ListSegments:output_type -> weir.v1.ListSegmentsResponse
-	214, // 223: weir.v1.Control.EndStream:output_type -> weir.v1.EndStreamResponse
-	215, // 224: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
-	20,  // 225: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
-	216, // 226: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
-	217, // 227: weir.v1.Control.GetRunUsage:output_type -> weir.v1.GetRunUsageResponse
-	218, // 228: weir.v1.Control.GetNodeUsage:output_type -> weir.v1.GetNodeUsageResponse
-	219, // 229: weir.v1.Control.GetQueueUsage:output_type -> weir.v1.GetQueueUsageResponse
-	220, // 230: weir.v1.Control.ListDeploymentAlerts:output_type -> weir.v1.ListDeploymentAlertsResponse
-	221, // 231: weir.v1.Control.DismissAlerts:output_type -> weir.v1.DismissAlertsResponse
-	222, // 232: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
-	223, // 233: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
-	224, // 234: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
-	225, // 235: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
-	23,  // 236: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
-	226, // 237: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
-	227, // 238: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
-	228, // 239: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
-	25,  // 240: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
-	229, // 241: weir.v1.Control.PreviewTable:output_type -> weir.v1.PreviewTableResponse
-	230, // 242: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
-	231, // 243: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
-	232, // 244: weir.v1.Control.ListLoopItems:output_type -> weir.v1.ListLoopItemsResponse
-	233, // 245: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
-	234, // 246: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
-	235, // 247: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
-	27,  // 248: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
-	29,  // 249: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
-	236, // 250: weir.v1.Control.GetReport:output_type -> weir.v1.GetReportResponse
-	32,  // 251: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
-	34,  // 252: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
-	36,  // 253: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
-	38,  // 254: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
-	40,  // 255: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
-	237, // 256: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
-	238, // 257: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
-	239, // 258: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
-	240, // 259: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
-	241, // 260: weir.v1.Control.CallEndpoint:output_type -> weir.v1.CallEndpointResponse
-	242, // 261: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
-	243, // 262: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
-	244, // 263: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
-	245, // 264: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
-	43,  // 265: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
-	246, // 266: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
-	247, // 267: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
-	248, // 268: weir.v1.Control.WithholdGpu:output_type -> weir.v1.WithholdGpuResponse
-	249, // 269: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
-	250, // 270: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
-	251, // 271: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
-	252, // 272: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
-	45,  // 273: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
-	253, // 274: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
-	47,  // 275: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
-	49,  // 276: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
-	254, // 277: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
-	255, // 278: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
-	256, // 279: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
-	257, // 280: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
-	51,  // 281: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
-	53,  // 282: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
-	55,  // 283: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
-	57,  // 284: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
-	258, // 285: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
-	63,  // 286: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
-	65,  // 287: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
-	67,  // 288: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
-	259, // 289: weir.v1.Control.StartBackfill:output_type -> weir.v1.StartBackfillResponse
-	260, // 290: weir.v1.Control.CancelBackfill:output_type -> weir.v1.CancelBackfillResponse
-	261, // 291: weir.v1.Control.ListIntervals:output_type -> weir.v1.ListIntervalsResponse
-	262, // 292: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
-	263, // 293: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
-	264, // 294: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
-	69,  // 295: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
-	72,  // 296: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
-	74,  // 297: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
-	76,  // 298: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
-	83,  // 299: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
-	80,  // 300: weir.v1.Control.CheckStore:output_type -> weir.v1.CheckStoreResponse
-	265, // 301: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
-	266, // 302: weir.v1.Control.RemoveCheckpoints:output_type -> weir.v1.RemoveCheckpointsResponse
-	267, // 303: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
-	268, // 304: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
-	269, // 305: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
-	270, // 306: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
-	271, // 307: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
-	272, // 308: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
-	273, // 309: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
-	274, // 310: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
-	275, // 311: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
-	276, // 312: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
-	277, // 313: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
-	278, // 314: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
-	279, // 315: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
-	280, // 316: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
-	281, // 317: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
-	282, // 318: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
-	283, // 319: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
-	284, // 320: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
-	285, // 321: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
-	286, // 322: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
-	287, // 323: weir.v1.Control.PutDestination:output_type -> weir.v1.PutDestinationResponse
-	288, // 324: weir.v1.Control.ListDestinations:output_type -> weir.v1.ListDestinationsResponse
-	289, // 325: weir.v1.Control.RemoveDestination:output_type -> weir.v1.RemoveDestinationResponse
-	290, // 326: weir.v1.Control.TestDestination:output_type -> weir.v1.TestDestinationResponse
-	291, // 327: weir.v1.Control.ListNotifications:output_type -> weir.v1.ListNotificationsResponse
-	292, // 328: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
-	209, // [209:329] is the sub-list for method output_type
-	89,  // [89:209] is the sub-list for method input_type
-	89,  // [89:89] is the sub-list for extension type_name
-	89,  // [89:89] is the sub-list for extension extendee
-	0,   // [0:89] is the sub-list for field type_name
+	105, // 38: weir.v1.ChangeDeploymentRequest.data:type_name -> weir.v1.DataChoice
+	103, // 39: weir.v1.ChangeDeploymentResponse.deployment:type_name -> weir.v1.Deployment
+	103, // 40: weir.v1.ShowDeploymentResponse.deployment:type_name -> weir.v1.Deployment
+	41,  // 41: weir.v1.ShowDeploymentResponse.versions:type_name -> weir.v1.VersionFigures
+	106, // 42: weir.v1.ShowDeploymentResponse.trial:type_name -> weir.v1.TrialStatus
+	107, // 43: weir.v1.ShowDeploymentResponse.feedback:type_name -> weir.v1.LiveFeedback
+	108, // 44: weir.v1.ShowDeploymentResponse.labels:type_name -> weir.v1.LabelStatus
+	109, // 45: weir.v1.VersionFigures.top_rejection:type_name -> weir.v1.Rejection
+	110, // 46: weir.v1.ListNodesResponse.nodes:type_name -> weir.v1.Node
+	111, // 47: weir.v1.GetClusterResponse.coordinators:type_name -> weir.v1.Coordinator
+	111, // 48: weir.v1.JoinClusterRequest.coordinator:type_name -> weir.v1.Coordinator
+	112, // 49: weir.v1.AddVersionRequest.version:type_name -> weir.v1.NamedVersion
+	112, // 50: weir.v1.AddVersionResponse.version:type_name -> weir.v1.NamedVersion
+	112, // 51: weir.v1.ListVersionsResponse.versions:type_name -> weir.v1.NamedVersion
+	3,   // 52: weir.v1.Schedule.request:type_name -> weir.v1.SubmitRunRequest
+	60,  // 53: weir.v1.Schedule.starts:type_name -> weir.v1.Start
+	100, // 54: weir.v1.Schedule.created_at:type_name -> google.protobuf.Timestamp
+	100, // 55: weir.v1.Schedule.decided:type_name -> google.protobuf.Timestamp
+	61,  // 56: weir.v1.Schedule.waiting:type_name -> weir.v1.Firing
+	100, // 57: weir.v1.Schedule.run_at:type_name -> google.protobuf.Timestamp
+	100, // 58: weir.v1.Schedule.next:type_name -> google.protobuf.Timestamp
+	113, // 59: weir.v1.Schedule.run_state:type_name -> weir.v1.RunState
+	114, // 60: weir.v1.Schedule.authority:type_name -> weir.v1.ScheduleAuthority
+	115, // 61: weir.v1.Schedule.backfill:type_name -> weir.v1.Backfill
+	116, // 62: weir.v1.Schedule.notify:type_name -> weir.v1.Subscription
+	117, // 63: weir.v1.Schedule.names:type_name -> weir.v1.NameUse
+	118, // 64: weir.v1.Schedule.drops:type_name -> weir.v1.Drop
+	118, // 65: weir.v1.Schedule.unreported:type_name -> weir.v1.Drop
+	100, // 66: weir.v1.Schedule.restored_at:type_name -> google.protobuf.Timestamp
+	100, // 67: weir.v1.Schedule.since:type_name -> google.protobuf.Timestamp
+	59,  // 68: weir.v1.Schedule.earlier:type_name -> weir.v1.EarlierTriggers
+	60,  // 69: weir.v1.EarlierTriggers.starts:type_name -> weir.v1.Start
+	100, // 70: weir.v1.EarlierTriggers.since:type_name -> google.protobuf.Timestamp
+	100, // 71: weir.v1.EarlierTriggers.until:type_name -> google.protobuf.Timestamp
+	100, // 72: weir.v1.Firing.time:type_name -> google.protobuf.Timestamp
+	117, // 73: weir.v1.Firing.version:type_name -> weir.v1.NameUse
+	119, // 74: weir.v1.Firing.logical_time:type_name -> weir.v1.LogicalTime
+	100, // 75: weir.v1.Firing.deadline_at:type_name -> google.protobuf.Timestamp
+	3,   // 76: weir.v1.PutScheduleRequest.run:type_name -> weir.v1.SubmitRunRequest
+	58,  // 77: weir.v1.PutScheduleResponse.schedule:type_name -> weir.v1.Schedule
+	119, // 78: weir.v1.PutScheduleResponse.transition:type_name -> weir.v1.LogicalTime
+	58,  // 79: weir.v1.ListSchedulesResponse.schedules:type_name -> weir.v1.Schedule
+	1,   // 80: weir.v1.ChangeScheduleRequest.action:type_name -> weir.v1.ScheduleAction
+	91,  // 81: weir.v1.LocateFilesRequest.files:type_name -> weir.v1.InputFile
+	71,  // 82: weir.v1.StoreObjectsRequest.joined:type_name -> weir.v1.JoinedObject
+	120, // 83: weir.v1.JoinedObject.content:type_name -> weir.v1.Content
+	77,  // 84: weir.v1.ShowStoreResponse.shares:type_name -> weir.v1.StoreShare
+	78,  // 85: weir.v1.ShowStoreResponse.doomed:type_name -> weir.v1.StoredObject
+	121, // 86: weir.v1.ShowStoreResponse.teams:type_name -> weir.v1.TeamStoreUsage
+	100, // 87: weir.v1.StoredObject.used_at:type_name -> google.protobuf.Timestamp
+	81,  // 88: weir.v1.CheckStoreResponse.problems:type_name -> weir.v1.StoreProblem
+	78,  // 89: weir.v1.PruneStoreResponse.deleted:type_name -> weir.v1.StoredObject
+	3,   // 90: weir.v1.Control.SubmitRun:input_type -> weir.v1.SubmitRunRequest
+	122, // 91: weir.v1.Control.FindNeeds:input_type -> weir.v1.FindNeedsRequest
+	7,   // 92: weir.v1.Control.GetRun:input_type -> weir.v1.GetRunRequest
+	9,   // 93: weir.v1.Control.ListRuns:input_type -> weir.v1.ListRunsRequest
+	123, // 94: weir.v1.Control.GetOverview:input_type -> weir.v1.GetOverviewRequest
+	124, // 95: weir.v1.Control.ReadFilter:input_type -> weir.v1.ReadFilterRequest
+	11,  // 96: weir.v1.Control.WatchRun:input_type -> weir.v1.WatchRunRequest
+	13,  // 97: weir.v1.Control.CancelRun:input_type -> weir.v1.CancelRunRequest
+	15,  // 98: weir.v1.Control.RetryRun:input_type -> weir.v1.RetryRunRequest
+	125, // 99: weir.v1.Control.ListApprovals:input_type -> weir.v1.ListApprovalsRequest
+	126, // 100: weir.v1.Control.DecideApproval:input_type -> weir.v1.DecideApprovalRequest
+	17,  // 101: weir.v1.Control.ScaleRun:input_type -> weir.v1.ScaleRunRequest
+	127, // 102: weir.v1.Control.GetProfile:input_type -> weir.v1.GetProfileRequest
+	128, // 103: weir.v1.Control.ListSegments:input_type -> weir.v1.ListSegmentsRequest
+	129, // 104: weir.v1.Control.EndStream:input_type -> weir.v1.EndStreamRequest
+	130, // 105: weir.v1.Control.PlanFaults:input_type -> weir.v1.PlanFaultsRequest
+	19,  // 106: weir.v1.Control.LabelRun:input_type -> weir.v1.LabelRunRequest
+	131, // 107: weir.v1.Control.ShowTimes:input_type -> weir.v1.ShowTimesRequest
+	132, // 108: weir.v1.Control.GetRunUsage:input_type -> weir.v1.GetRunUsageRequest
+	133, // 109: weir.v1.Control.GetNodeUsage:input_type -> weir.v1.GetNodeUsageRequest
+	134, // 110: weir.v1.Control.GetQueueUsage:input_type -> weir.v1.GetQueueUsageRequest
+	135, // 111: weir.v1.Control.ListDeploymentAlerts:input_type -> weir.v1.ListDeploymentAlertsRequest
+	136, // 112: weir.v1.Control.DismissAlerts:input_type -> weir.v1.DismissAlertsRequest
+	137, // 113: weir.v1.Control.SubmitJob:input_type -> weir.v1.SubmitJobRequest
+	138, // 114: weir.v1.Control.ListJobs:input_type -> weir.v1.ListJobsRequest
+	139, // 115: weir.v1.Control.ChangeJobs:input_type -> weir.v1.ChangeJobsRequest
+	140, // 116: weir.v1.Control.WatchJob:input_type -> weir.v1.WatchJobRequest
+	21,  // 117: weir.v1.Control.ReadLogs:input_type -> weir.v1.ReadLogsRequest
+	141, // 118: weir.v1.Control.ExplainRun:input_type -> weir.v1.ExplainRunRequest
+	142, // 119: weir.v1.Control.ReadLogLines:input_type -> weir.v1.ReadLogLinesRequest
+	143, // 120: weir.v1.Control.SearchLog:input_type -> weir.v1.SearchLogRequest
+	24,  // 121: weir.v1.Control.ReadFile:input_type -> weir.v1.ReadFileRequest
+	144, // 122: weir.v1.Control.PreviewTable:input_type -> weir.v1.PreviewTableRequest
+	145, // 123: weir.v1.Control.ReadStep:input_type -> weir.v1.ReadStepRequest
+	146, // 124: weir.v1.Control.ListPoints:input_type -> weir.v1.ListPointsRequest
+	147, // 125: weir.v1.Control.ListLoopItems:input_type -> weir.v1.ListLoopItemsRequest
+	148, // 126: weir.v1.Control.ReadEvents:input_type -> weir.v1.ReadEventsRequest
+	149, // 127: weir.v1.Control.ListCurves:input_type -> weir.v1.ListCurvesRequest
+	150, // 128: weir.v1.Control.CompareRuns:input_type -> weir.v1.CompareRunsRequest
+	26,  // 129: weir.v1.Control.ListCheckpoints:input_type -> weir.v1.ListCheckpointsRequest
+	28,  // 130: weir.v1.Control.ListModels:input_type -> weir.v1.ListModelsRequest
+	151, // 131: weir.v1.Control.GetReport:input_type -> weir.v1.GetReportRequest
+	31,  // 132: weir.v1.Control.ListDeployments:input_type -> weir.v1.ListDeploymentsRequest
+	33,  // 133: weir.v1.Control.DeleteDeployment:input_type -> weir.v1.DeleteDeploymentRequest
+	35,  // 134: weir.v1.Control.Deploy:input_type -> weir.v1.DeployRequest
+	37,  // 135: weir.v1.Control.ChangeDeployment:input_type -> weir.v1.ChangeDeploymentRequest
+	39,  // 136: weir.v1.Control.ShowDeployment:input_type -> weir.v1.ShowDeploymentRequest
+	152, // 137: weir.v1.Control.ListLoad:input_type -> weir.v1.ListLoadRequest
+	153, // 138: weir.v1.Control.ShowRecords:input_type -> weir.v1.ShowRecordsRequest
+	154, // 139: weir.v1.Control.DescribeModel:input_type -> weir.v1.DescribeModelRequest
+	155, // 140: weir.v1.Control.Predict:input_type -> weir.v1.PredictRequest
+	156, // 141: weir.v1.Control.CallEndpoint:input_type -> weir.v1.CallEndpointRequest
+	157, // 142: weir.v1.Control.ListQueue:input_type -> weir.v1.ListQueueRequest
+	158, // 143: weir.v1.Control.ShowShares:input_type -> weir.v1.ShowSharesRequest
+	159, // 144: weir.v1.Control.SetQueueSettings:input_type -> weir.v1.SetQueueSettingsRequest
+	160, // 145: weir.v1.Control.SetPriority:input_type -> weir.v1.SetPriorityRequest
+	42,  // 146: weir.v1.Control.ListNodes:input_type -> weir.v1.ListNodesRequest
+	161, // 147: weir.v1.Control.DrainNode:input_type -> weir.v1.DrainNodeRequest
+	162, // 148: weir.v1.Control.UndrainNode:input_type -> weir.v1.UndrainNodeRequest
+	163, // 149: weir.v1.Control.WithholdGpu:input_type -> weir.v1.WithholdGpuRequest
+	164, // 150: weir.v1.Control.RemoveNode:input_type -> weir.v1.RemoveNodeRequest
+	165, // 151: weir.v1.Control.CreateJoinToken:input_type -> weir.v1.CreateJoinTokenRequest
+	166, // 152: weir.v1.Control.LabelNode:input_type -> weir.v1.LabelNodeRequest
+	167, // 153: weir.v1.Control.ExamineCluster:input_type -> weir.v1.ExamineClusterRequest
+	44,  // 154: weir.v1.Control.GetCluster:input_type -> weir.v1.GetClusterRequest
+	168, // 155: weir.v1.Control.ShowCluster:input_type -> weir.v1.ShowClusterRequest
+	46,  // 156: weir.v1.Control.JoinCluster:input_type -> weir.v1.JoinClusterRequest
+	48,  // 157: weir.v1.Control.RemoveCoordinator:input_type -> weir.v1.RemoveCoordinatorRequest
+	169, // 158: weir.v1.Control.RequireTLS:input_type -> weir.v1.RequireTLSRequest
+	170, // 159: weir.v1.Control.GetBucketAccess:input_type -> weir.v1.GetBucketAccessRequest
+	171, // 160: weir.v1.Control.ChangeBucketAccess:input_type -> weir.v1.ChangeBucketAccessRequest
+	172, // 161: weir.v1.Control.RotateSecret:input_type -> weir.v1.RotateSecretRequest
+	50,  // 162: weir.v1.Control.AddVersion:input_type -> weir.v1.AddVersionRequest
+	52,  // 163: weir.v1.Control.ListVersions:input_type -> weir.v1.ListVersionsRequest
+	54,  // 164: weir.v1.Control.RemoveVersion:input_type -> weir.v1.RemoveVersionRequest
+	56,  // 165: weir.v1.Control.SetAlias:input_type -> weir.v1.SetAliasRequest
+	173, // 166: weir.v1.Control.ShareName:input_type -> weir.v1.ShareNameRequest
+	62,  // 167: weir.v1.Control.PutSchedule:input_type -> weir.v1.PutScheduleRequest
+	64,  // 168: weir.v1.Control.ListSchedules:input_type -> weir.v1.ListSchedulesRequest
+	66,  // 169: weir.v1.Control.ChangeSchedule:input_type -> weir.v1.ChangeScheduleRequest
+	174, // 170: weir.v1.Control.StartBackfill:input_type -> weir.v1.StartBackfillRequest
+	175, // 171: weir.v1.Control.CancelBackfill:input_type -> weir.v1.CancelBackfillRequest
+	176, // 172: weir.v1.Control.ListIntervals:input_type -> weir.v1.ListIntervalsRequest
+	177, // 173: weir.v1.Control.CheckWorkflow:input_type -> weir.v1.CheckWorkflowRequest
+	178, // 174: weir.v1.Control.InspectData:input_type -> weir.v1.InspectDataRequest
+	179, // 175: weir.v1.Control.ProposeWorkflow:input_type -> weir.v1.ProposeWorkflowRequest
+	68,  // 176: weir.v1.Control.LocateFiles:input_type -> weir.v1.LocateFilesRequest
+	70,  // 177: weir.v1.Control.StoreObjects:input_type -> weir.v1.StoreObjectsRequest
+	73,  // 178: weir.v1.Control.FindObjects:input_type -> weir.v1.FindObjectsRequest
+	75,  // 179: weir.v1.Control.ShowStore:input_type -> weir.v1.ShowStoreRequest
+	82,  // 180: weir.v1.Control.PruneStore:input_type -> weir.v1.PruneStoreRequest
+	79,  // 181: weir.v1.Control.CheckStore:input_type -> weir.v1.CheckStoreRequest
+	180, // 182: weir.v1.Control.RemoveRun:input_type -> weir.v1.RemoveRunRequest
+	181, // 183: weir.v1.Control.RemoveCheckpoints:input_type -> weir.v1.RemoveCheckpointsRequest
+	182, // 184: weir.v1.Control.SetStoreQuota:input_type -> weir.v1.SetStoreQuotaRequest
+	183, // 185: weir.v1.Control.WatchChanges:input_type -> weir.v1.WatchChangesRequest
+	184, // 186: weir.v1.Control.CreateLogin:input_type -> weir.v1.CreateLoginRequest
+	185, // 187: weir.v1.Control.UseLogin:input_type -> weir.v1.UseLoginRequest
+	186, // 188: weir.v1.Control.GetCaller:input_type -> weir.v1.GetCallerRequest
+	187, // 189: weir.v1.Control.CreateToken:input_type -> weir.v1.CreateTokenRequest
+	188, // 190: weir.v1.Control.ListTokens:input_type -> weir.v1.ListTokensRequest
+	189, // 191: weir.v1.Control.RemoveToken:input_type -> weir.v1.RemoveTokenRequest
+	190, // 192: weir.v1.Control.ListTeams:input_type -> weir.v1.ListTeamsRequest
+	191, // 193: weir.v1.Control.ChangeTeam:input_type -> weir.v1.ChangeTeamRequest
+	192, // 194: weir.v1.Control.RemovePerson:input_type -> weir.v1.RemovePersonRequest
+	193, // 195: weir.v1.Control.SignIn:input_type -> weir.v1.SignInRequest
+	194, // 196: weir.v1.Control.OpenTerminal:input_type -> weir.v1.OpenTerminalRequest
+	195, // 197: weir.v1.Control.AdmitTerminal:input_type -> weir.v1.AdmitTerminalRequest
+	196, // 198: weir.v1.Control.TakeTerminal:input_type -> weir.v1.TakeTerminalRequest
+	197, // 199: weir.v1.Control.ReadAudit:input_type -> weir.v1.ReadAuditRequest
+	198, // 200: weir.v1.Control.Track:input_type -> weir.v1.TrackRequest
+	199, // 201: weir.v1.Control.SetSecret:input_type -> weir.v1.SetSecretRequest
+	200, // 202: weir.v1.Control.ListSecrets:input_type -> weir.v1.ListSecretsRequest
+	201, // 203: weir.v1.Control.RemoveSecret:input_type -> weir.v1.RemoveSecretRequest
+	202, // 204: weir.v1.Control.PutDestination:input_type -> weir.v1.PutDestinationRequest
+	203, // 205: weir.v1.Control.ListDestinations:input_type -> weir.v1.ListDestinationsRequest
+	204, // 206: weir.v1.Control.RemoveDestination:input_type -> weir.v1.RemoveDestinationRequest
+	205, // 207: weir.v1.Control.TestDestination:input_type -> weir.v1.TestDestinationRequest
+	206, // 208: weir.v1.Control.ListNotifications:input_type -> weir.v1.ListNotificationsRequest
+	207, // 209: weir.v1.Control.BackUp:input_type -> weir.v1.BackUpRequest
+	6,   // 210: weir.v1.Control.SubmitRun:output_type -> weir.v1.SubmitRunResponse
+	208, // 211: weir.v1.Control.FindNeeds:output_type -> weir.v1.FindNeedsResponse
+	8,   // 212: weir.v1.Control.GetRun:output_type -> weir.v1.GetRunResponse
+	10,  // 213: weir.v1.Control.ListRuns:output_type -> weir.v1.ListRunsResponse
+	209, // 214: weir.v1.Control.GetOverview:output_type -> weir.v1.GetOverviewResponse
+	210, // 215: weir.v1.Control.ReadFilter:output_type -> weir.v1.ReadFilterResponse
+	12,  // 216: weir.v1.Control.WatchRun:output_type -> weir.v1.WatchRunResponse
+	14,  // 217: weir.v1.Control.CancelRun:output_type -> weir.v1.CancelRunResponse
+	16,  // 218: weir.v1.Control.RetryRun:output_type -> weir.v1.RetryRunResponse
+	211, // 219: weir.v1.Control.ListApprovals:output_type -> weir.v1.ListApprovalsResponse
+	212, // 220: weir.v1.Control.DecideApproval:output_type -> weir.v1.DecideApprovalResponse
+	18,  // 221: weir.v1.Control.ScaleRun:output_type -> weir.v1.ScaleRunResponse
+	213, // 222: weir.v1.Control.GetProfile:output_type -> weir.v1.GetProfileResponse
+	214, // 223: weir.v1.Control.ListSegments:output_type -> weir.v1.ListSegmentsResponse
+	215, // 224: weir.v1.Control.EndStream:output_type -> weir.v1.EndStreamResponse
+	216, // 225: weir.v1.Control.PlanFaults:output_type -> weir.v1.PlanFaultsResponse
+	20,  // 226: weir.v1.Control.LabelRun:output_type -> weir.v1.LabelRunResponse
+	217, // 227: weir.v1.Control.ShowTimes:output_type -> weir.v1.ShowTimesResponse
+	218, // 228: weir.v1.Control.GetRunUsage:output_type -> weir.v1.GetRunUsageResponse
+	219, // 229: weir.v1.Control.GetNodeUsage:output_type -> weir.v1.GetNodeUsageResponse
+	220, // 230: weir.v1.Control.GetQueueUsage:output_type -> weir.v1.GetQueueUsageResponse
+	221, // 231: weir.v1.Control.ListDeploymentAlerts:output_type -> weir.v1.ListDeploymentAlertsResponse
+	222, // 232: weir.v1.Control.DismissAlerts:output_type -> weir.v1.DismissAlertsResponse
+	223, // 233: weir.v1.Control.SubmitJob:output_type -> weir.v1.SubmitJobResponse
+	224, // 234: weir.v1.Control.ListJobs:output_type -> weir.v1.ListJobsResponse
+	225, // 235: weir.v1.Control.ChangeJobs:output_type -> weir.v1.ChangeJobsResponse
+	226, // 236: weir.v1.Control.WatchJob:output_type -> weir.v1.WatchJobResponse
+	23,  // 237: weir.v1.Control.ReadLogs:output_type -> weir.v1.ReadLogsResponse
+	227, // 238: weir.v1.Control.ExplainRun:output_type -> weir.v1.ExplainRunResponse
+	228, // 239: weir.v1.Control.ReadLogLines:output_type -> weir.v1.ReadLogLinesResponse
+	229, // 240: weir.v1.Control.SearchLog:output_type -> weir.v1.SearchLogResponse
+	25,  // 241: weir.v1.Control.ReadFile:output_type -> weir.v1.ReadFileResponse
+	230, // 242: weir.v1.Control.PreviewTable:output_type -> weir.v1.PreviewTableResponse
+	231, // 243: weir.v1.Control.ReadStep:output_type -> weir.v1.ReadStepResponse
+	232, // 244: weir.v1.Control.ListPoints:output_type -> weir.v1.ListPointsResponse
+	233, // 245: weir.v1.Control.ListLoopItems:output_type -> weir.v1.ListLoopItemsResponse
+	234, // 246: weir.v1.Control.ReadEvents:output_type -> weir.v1.ReadEventsResponse
+	235, // 247: weir.v1.Control.ListCurves:output_type -> weir.v1.ListCurvesResponse
+	236, // 248: weir.v1.Control.CompareRuns:output_type -> weir.v1.CompareRunsResponse
+	27,  // 249: weir.v1.Control.ListCheckpoints:output_type -> weir.v1.ListCheckpointsResponse
+	29,  // 250: weir.v1.Control.ListModels:output_type -> weir.v1.ListModelsResponse
+	237, // 251: weir.v1.Control.GetReport:output_type -> weir.v1.GetReportResponse
+	32,  // 252: weir.v1.Control.ListDeployments:output_type -> weir.v1.ListDeploymentsResponse
+	34,  // 253: weir.v1.Control.DeleteDeployment:output_type -> weir.v1.DeleteDeploymentResponse
+	36,  // 254: weir.v1.Control.Deploy:output_type -> weir.v1.DeployResponse
+	38,  // 255: weir.v1.Control.ChangeDeployment:output_type -> weir.v1.ChangeDeploymentResponse
+	40,  // 256: weir.v1.Control.ShowDeployment:output_type -> weir.v1.ShowDeploymentResponse
+	238, // 257: weir.v1.Control.ListLoad:output_type -> weir.v1.ListLoadResponse
+	239, // 258: weir.v1.Control.ShowRecords:output_type -> weir.v1.ShowRecordsResponse
+	240, // 259: weir.v1.Control.DescribeModel:output_type -> weir.v1.DescribeModelResponse
+	241, // 260: weir.v1.Control.Predict:output_type -> weir.v1.PredictResponse
+	242, // 261: weir.v1.Control.CallEndpoint:output_type -> weir.v1.CallEndpointResponse
+	243, // 262: weir.v1.Control.ListQueue:output_type -> weir.v1.ListQueueResponse
+	244, // 263: weir.v1.Control.ShowShares:output_type -> weir.v1.ShowSharesResponse
+	245, // 264: weir.v1.Control.SetQueueSettings:output_type -> weir.v1.SetQueueSettingsResponse
+	246, // 265: weir.v1.Control.SetPriority:output_type -> weir.v1.SetPriorityResponse
+	43,  // 266: weir.v1.Control.ListNodes:output_type -> weir.v1.ListNodesResponse
+	247, // 267: weir.v1.Control.DrainNode:output_type -> weir.v1.DrainNodeResponse
+	248, // 268: weir.v1.Control.UndrainNode:output_type -> weir.v1.UndrainNodeResponse
+	249, // 269: weir.v1.Control.WithholdGpu:output_type -> weir.v1.WithholdGpuResponse
+	250, // 270: weir.v1.Control.RemoveNode:output_type -> weir.v1.RemoveNodeResponse
+	251, // 271: weir.v1.Control.CreateJoinToken:output_type -> weir.v1.CreateJoinTokenResponse
+	252, // 272: weir.v1.Control.LabelNode:output_type -> weir.v1.LabelNodeResponse
+	253, // 273: weir.v1.Control.ExamineCluster:output_type -> weir.v1.ExamineClusterResponse
+	45,  // 274: weir.v1.Control.GetCluster:output_type -> weir.v1.GetClusterResponse
+	254, // 275: weir.v1.Control.ShowCluster:output_type -> weir.v1.ShowClusterResponse
+	47,  // 276: weir.v1.Control.JoinCluster:output_type -> weir.v1.JoinClusterResponse
+	49,  // 277: weir.v1.Control.RemoveCoordinator:output_type -> weir.v1.RemoveCoordinatorResponse
+	255, // 278: weir.v1.Control.RequireTLS:output_type -> weir.v1.RequireTLSResponse
+	256, // 279: weir.v1.Control.GetBucketAccess:output_type -> weir.v1.GetBucketAccessResponse
+	257, // 280: weir.v1.Control.ChangeBucketAccess:output_type -> weir.v1.ChangeBucketAccessResponse
+	258, // 281: weir.v1.Control.RotateSecret:output_type -> weir.v1.RotateSecretResponse
+	51,  // 282: weir.v1.Control.AddVersion:output_type -> weir.v1.AddVersionResponse
+	53,  // 283: weir.v1.Control.ListVersions:output_type -> weir.v1.ListVersionsResponse
+	55,  // 284: weir.v1.Control.RemoveVersion:output_type -> weir.v1.RemoveVersionResponse
+	57,  // 285: weir.v1.Control.SetAlias:output_type -> weir.v1.SetAliasResponse
+	259, // 286: weir.v1.Control.ShareName:output_type -> weir.v1.ShareNameResponse
+	63,  // 287: weir.v1.Control.PutSchedule:output_type -> weir.v1.PutScheduleResponse
+	65,  // 288: weir.v1.Control.ListSchedules:output_type -> weir.v1.ListSchedulesResponse
+	67,  // 289: weir.v1.Control.ChangeSchedule:output_type -> weir.v1.ChangeScheduleResponse
+	260, // 290: weir.v1.Control.StartBackfill:output_type -> weir.v1.StartBackfillResponse
+	261, // 291: weir.v1.Control.CancelBackfill:output_type -> weir.v1.CancelBackfillResponse
+	262, // 292: weir.v1.Control.ListIntervals:output_type -> weir.v1.ListIntervalsResponse
+	263, // 293: weir.v1.Control.CheckWorkflow:output_type -> weir.v1.CheckWorkflowResponse
+	264, // 294: weir.v1.Control.InspectData:output_type -> weir.v1.InspectDataResponse
+	265, // 295: weir.v1.Control.ProposeWorkflow:output_type -> weir.v1.ProposeWorkflowResponse
+	69,  // 296: weir.v1.Control.LocateFiles:output_type -> weir.v1.LocateFilesResponse
+	72,  // 297: weir.v1.Control.StoreObjects:output_type -> weir.v1.StoreObjectsResponse
+	74,  // 298: weir.v1.Control.FindObjects:output_type -> weir.v1.FindObjectsResponse
+	76,  // 299: weir.v1.Control.ShowStore:output_type -> weir.v1.ShowStoreResponse
+	83,  // 300: weir.v1.Control.PruneStore:output_type -> weir.v1.PruneStoreResponse
+	80,  // 301: weir.v1.Control.CheckStore:output_type -> weir.v1.CheckStoreResponse
+	266, // 302: weir.v1.Control.RemoveRun:output_type -> weir.v1.RemoveRunResponse
+	267, // 303: weir.v1.Control.RemoveCheckpoints:output_type -> weir.v1.RemoveCheckpointsResponse
+	268, // 304: weir.v1.Control.SetStoreQuota:output_type -> weir.v1.SetStoreQuotaResponse
+	269, // 305: weir.v1.Control.WatchChanges:output_type -> weir.v1.WatchChangesResponse
+	270, // 306: weir.v1.Control.CreateLogin:output_type -> weir.v1.CreateLoginResponse
+	271, // 307: weir.v1.Control.UseLogin:output_type -> weir.v1.UseLoginResponse
+	272, // 308: weir.v1.Control.GetCaller:output_type -> weir.v1.GetCallerResponse
+	273, // 309: weir.v1.Control.CreateToken:output_type -> weir.v1.CreateTokenResponse
+	274, // 310: weir.v1.Control.ListTokens:output_type -> weir.v1.ListTokensResponse
+	275, // 311: weir.v1.Control.RemoveToken:output_type -> weir.v1.RemoveTokenResponse
+	276, // 312: weir.v1.Control.ListTeams:output_type -> weir.v1.ListTeamsResponse
+	277, // 313: weir.v1.Control.ChangeTeam:output_type -> weir.v1.ChangeTeamResponse
+	278, // 314: weir.v1.Control.RemovePerson:output_type -> weir.v1.RemovePersonResponse
+	279, // 315: weir.v1.Control.SignIn:output_type -> weir.v1.SignInResponse
+	280, // 316: weir.v1.Control.OpenTerminal:output_type -> weir.v1.OpenTerminalResponse
+	281, // 317: weir.v1.Control.AdmitTerminal:output_type -> weir.v1.AdmitTerminalResponse
+	282, // 318: weir.v1.Control.TakeTerminal:output_type -> weir.v1.TakeTerminalResponse
+	283, // 319: weir.v1.Control.ReadAudit:output_type -> weir.v1.ReadAuditResponse
+	284, // 320: weir.v1.Control.Track:output_type -> weir.v1.TrackResponse
+	285, // 321: weir.v1.Control.SetSecret:output_type -> weir.v1.SetSecretResponse
+	286, // 322: weir.v1.Control.ListSecrets:output_type -> weir.v1.ListSecretsResponse
+	287, // 323: weir.v1.Control.RemoveSecret:output_type -> weir.v1.RemoveSecretResponse
+	288, // 324: weir.v1.Control.PutDestination:output_type -> weir.v1.PutDestinationResponse
+	289, // 325: weir.v1.Control.ListDestinations:output_type -> weir.v1.ListDestinationsResponse
+	290, // 326: weir.v1.Control.RemoveDestination:output_type -> weir.v1.RemoveDestinationResponse
+	291, // 327: weir.v1.Control.TestDestination:output_type -> weir.v1.TestDestinationResponse
+	292, // 328: weir.v1.Control.ListNotifications:output_type -> weir.v1.ListNotificationsResponse
+	293, // 329: weir.v1.Control.BackUp:output_type -> weir.v1.BackUpResponse
+	210, // [210:330] is the sub-list for method output_type
+	90,  // [90:210] is the sub-list for method input_type
+	90,  // [90:90] is the sub-list for extension type_name
+	90,  // [90:90] is the sub-list for extension extendee
+	0,   // [0:90] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_control_proto_init() }
@@ -7141,6 +7159,7 @@ func file_weir_v1_control_proto_init() {
 	file_weir_v1_approval_proto_init()
 	file_weir_v1_ask_proto_init()
 	file_weir_v1_backfill_proto_init()
+	file_weir_v1_chain_proto_init()
 	file_weir_v1_changes_proto_init()
 	file_weir_v1_cluster_proto_init()
 	file_weir_v1_code_proto_init()

@@ -115,6 +115,7 @@ type Entry struct {
 	//	*Entry_UpdateSearch
 	//	*Entry_HashState
 	//	*Entry_RemoveCheckpoints
+	//	*Entry_StartTurn
 	Command       isEntry_Command `protobuf_oneof:"command"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -856,6 +857,15 @@ func (x *Entry) GetRemoveCheckpoints() string {
 	return ""
 }
 
+func (x *Entry) GetStartTurn() *TurnStart {
+	if x != nil {
+		if x, ok := x.Command.(*Entry_StartTurn); ok {
+			return x.StartTurn
+		}
+	}
+	return nil
+}
+
 type isEntry_Command interface {
 	isEntry_Command()
 }
@@ -1181,6 +1191,11 @@ type Entry_RemoveCheckpoints struct {
 	RemoveCheckpoints string `protobuf:"bytes,2204,opt,name=remove_checkpoints,json=removeCheckpoints,proto3,oneof"`
 }
 
+type Entry_StartTurn struct {
+	// Since log format 12.
+	StartTurn *TurnStart `protobuf:"bytes,3000,opt,name=start_turn,json=startTurn,proto3,oneof"`
+}
+
 func (*Entry_Submit) isEntry_Command() {}
 
 func (*Entry_Cancel) isEntry_Command() {}
@@ -1326,6 +1341,8 @@ func (*Entry_UpdateSearch) isEntry_Command() {}
 func (*Entry_HashState) isEntry_Command() {}
 
 func (*Entry_RemoveCheckpoints) isEntry_Command() {}
+
+func (*Entry_StartTurn) isEntry_Command() {}
 
 // Recovery resumes a cluster from a state that may lack the latest commits: a backup, or the state of the only
 // surviving coordinator.
@@ -3459,7 +3476,9 @@ type Base struct {
 	// The team that owns the name; empty for "default". Since log format 4.
 	Team string `protobuf:"bytes,130,opt,name=team,proto3" json:"team,omitempty"`
 	// Teams with which the name is shared, sorted. Since log format 4.
-	SharedWith    []string `protobuf:"bytes,131,rep,name=shared_with,json=sharedWith,proto3" json:"shared_with,omitempty"`
+	SharedWith []string `protobuf:"bytes,131,rep,name=shared_with,json=sharedWith,proto3" json:"shared_with,omitempty"`
+	// The logical time of the last move of each alias of a model, and of "latest". It outlasts the alias. Since log format 12.
+	MovedAt       map[string]*timestamppb.Timestamp `protobuf:"bytes,3000,rep,name=moved_at,json=movedAt,proto3" json:"moved_at,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3532,6 +3551,13 @@ func (x *Base) GetTeam() string {
 func (x *Base) GetSharedWith() []string {
 	if x != nil {
 		return x.SharedWith
+	}
+	return nil
+}
+
+func (x *Base) GetMovedAt() map[string]*timestamppb.Timestamp {
+	if x != nil {
+		return x.MovedAt
 	}
 	return nil
 }
@@ -4272,11 +4298,83 @@ func (x *Receipt) GetRunId() string {
 	return ""
 }
 
+// TurnStart lets a run that has waited for its turns proceed, with the versions that its names have now.
+type TurnStart struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	RunId string                 `protobuf:"bytes,1,opt,name=run_id,json=runId,proto3" json:"run_id,omitempty"`
+	// Replaces Run.names.
+	Names []*NameUse `protobuf:"bytes,2,rep,name=names,proto3" json:"names,omitempty"`
+	// All steps of the run, compiled with names. Empty if no name has moved.
+	Steps []*Step `protobuf:"bytes,3,rep,name=steps,proto3" json:"steps,omitempty"`
+	// The steps that read a name that has moved.
+	Changed       []string `protobuf:"bytes,4,rep,name=changed,proto3" json:"changed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TurnStart) Reset() {
+	*x = TurnStart{}
+	mi := &file_weir_v1_log_proto_msgTypes[37]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TurnStart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TurnStart) ProtoMessage() {}
+
+func (x *TurnStart) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_log_proto_msgTypes[37]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TurnStart.ProtoReflect.Descriptor instead.
+func (*TurnStart) Descriptor() ([]byte, []int) {
+	return file_weir_v1_log_proto_rawDescGZIP(), []int{37}
+}
+
+func (x *TurnStart) GetRunId() string {
+	if x != nil {
+		return x.RunId
+	}
+	return ""
+}
+
+func (x *TurnStart) GetNames() []*NameUse {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+func (x *TurnStart) GetSteps() []*Step {
+	if x != nil {
+		return x.Steps
+	}
+	return nil
+}
+
+func (x *TurnStart) GetChanged() []string {
+	if x != nil {
+		return x.Changed
+	}
+	return nil
+}
+
 var File_weir_v1_log_proto protoreflect.FileDescriptor
 
 const file_weir_v1_log_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/log.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/access.proto\x1a\x16weir/v1/approval.proto\x1a\x16weir/v1/backfill.proto\x1a\x15weir/v1/control.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x12weir/v1/late.proto\x1a\x18weir/v1/logarchive.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/loops.proto\x1a\x13weir/v1/nodes.proto\x1a\x14weir/v1/notify.proto\x1a\x14weir/v1/people.proto\x1a\x15weir/v1/preempt.proto\x1a\x13weir/v1/queue.proto\x1a\x16weir/v1/replicas.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x14weir/v1/scores.proto\x1a\x14weir/v1/search.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x14weir/v1/stream.proto\x1a\x12weir/v1/task.proto\x1a\x13weir/v1/teams.proto\x1a\x14weir/v1/timing.proto\x1a\x13weir/v1/trust.proto\"\xbd!\n" +
+	"\x11weir/v1/log.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x14weir/v1/access.proto\x1a\x16weir/v1/approval.proto\x1a\x16weir/v1/backfill.proto\x1a\x15weir/v1/control.proto\x1a\x12weir/v1/jobs.proto\x1a\x12weir/v1/join.proto\x1a\x12weir/v1/late.proto\x1a\x18weir/v1/logarchive.proto\x1a\x14weir/v1/logged.proto\x1a\x13weir/v1/loops.proto\x1a\x13weir/v1/nodes.proto\x1a\x14weir/v1/notify.proto\x1a\x14weir/v1/people.proto\x1a\x15weir/v1/preempt.proto\x1a\x13weir/v1/queue.proto\x1a\x16weir/v1/replicas.proto\x1a\x11weir/v1/run.proto\x1a\x17weir/v1/schedules.proto\x1a\x14weir/v1/scores.proto\x1a\x14weir/v1/search.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x13weir/v1/store.proto\x1a\x14weir/v1/stream.proto\x1a\x12weir/v1/task.proto\x1a\x13weir/v1/teams.proto\x1a\x14weir/v1/timing.proto\x1a\x13weir/v1/trust.proto\"\xf3!\n" +
 	"\x05Entry\x12\x16\n" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12.\n" +
 	"\x04time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x1d\n" +
@@ -4378,7 +4476,9 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\rupdate_search\x18\xb6\a \x01(\v2\x15.weir.v1.SearchUpdateH\x00R\fupdateSearch\x124\n" +
 	"\n" +
 	"hash_state\x18\xb4\x10 \x01(\v2\x12.weir.v1.HashStateH\x00R\thashState\x120\n" +
-	"\x12remove_checkpoints\x18\x9c\x11 \x01(\tH\x00R\x11removeCheckpointsB\t\n" +
+	"\x12remove_checkpoints\x18\x9c\x11 \x01(\tH\x00R\x11removeCheckpoints\x124\n" +
+	"\n" +
+	"start_turn\x18\xb8\x17 \x01(\v2\x12.weir.v1.TurnStartH\x00R\tstartTurnB\t\n" +
 	"\acommand\"\x8e\x04\n" +
 	"\bRecovery\x126\n" +
 	"\vcoordinator\x18\x01 \x01(\v2\x14.weir.v1.CoordinatorR\vcoordinator\x125\n" +
@@ -4572,7 +4672,7 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\x05heads\x18\xc0\x01 \x01(\v2\x0e.weir.v1.HeadsR\x05heads\x12*\n" +
 	"\x05store\x18\xfc\x02 \x01(\v2\x13.weir.v1.StoreStateR\x05store\x12.\n" +
 	"\boutboxes\x18\x93\a \x01(\v2\x11.weir.v1.OutboxesR\boutboxes\x12&\n" +
-	"\x0efounded_format\x18\xc1\x01 \x01(\rR\rfoundedFormat\"\xfa\x01\n" +
+	"\x0efounded_format\x18\xc1\x01 \x01(\rR\rfoundedFormat\"\x8a\x03\n" +
 	"\x04Base\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12!\n" +
@@ -4580,10 +4680,14 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\aaliases\x18\x04 \x03(\v2\x1a.weir.v1.Base.AliasesEntryR\aaliases\x12\x13\n" +
 	"\x04team\x18\x82\x01 \x01(\tR\x04team\x12 \n" +
 	"\vshared_with\x18\x83\x01 \x03(\tR\n" +
-	"sharedWith\x1a:\n" +
+	"sharedWith\x126\n" +
+	"\bmoved_at\x18\xb8\x17 \x03(\v2\x1a.weir.v1.Base.MovedAtEntryR\amovedAt\x1a:\n" +
 	"\fAliasesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xb5\x02\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1aV\n" +
+	"\fMovedAtEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x120\n" +
+	"\x05value\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05value:\x028\x01\"\xb5\x02\n" +
 	"\x0fScheduleInstant\x12\x1a\n" +
 	"\bschedule\x18\x01 \x01(\tR\bschedule\x124\n" +
 	"\ainstant\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\ainstant\x12\x16\n" +
@@ -4658,7 +4762,12 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\aReceipt\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x15\n" +
-	"\x06run_id\x18\x02 \x01(\tR\x05runIdB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
+	"\x06run_id\x18\x02 \x01(\tR\x05runId\"\x89\x01\n" +
+	"\tTurnStart\x12\x15\n" +
+	"\x06run_id\x18\x01 \x01(\tR\x05runId\x12&\n" +
+	"\x05names\x18\x02 \x03(\v2\x10.weir.v1.NameUseR\x05names\x12#\n" +
+	"\x05steps\x18\x03 \x03(\v2\r.weir.v1.StepR\x05steps\x12\x18\n" +
+	"\achanged\x18\x04 \x03(\tR\achangedB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
 
 var (
 	file_weir_v1_log_proto_rawDescOnce sync.Once
@@ -4672,7 +4781,7 @@ func file_weir_v1_log_proto_rawDescGZIP() []byte {
 	return file_weir_v1_log_proto_rawDescData
 }
 
-var file_weir_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
+var file_weir_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 49)
 var file_weir_v1_log_proto_goTypes = []any{
 	(*Entry)(nil),                   // 0: weir.v1.Entry
 	(*Recovery)(nil),                // 1: weir.v1.Recovery
@@ -4711,112 +4820,114 @@ var file_weir_v1_log_proto_goTypes = []any{
 	(*RunLabels)(nil),               // 34: weir.v1.RunLabels
 	(*RunArchive)(nil),              // 35: weir.v1.RunArchive
 	(*Receipt)(nil),                 // 36: weir.v1.Receipt
-	nil,                             // 37: weir.v1.Recovery.StreamsEntry
-	nil,                             // 38: weir.v1.Reuse.OutputsEntry
-	nil,                             // 39: weir.v1.Reuse.MetricsEntry
-	nil,                             // 40: weir.v1.Reuse.MetricSummariesEntry
-	nil,                             // 41: weir.v1.RunRetry.InputsEntry
-	nil,                             // 42: weir.v1.Base.AliasesEntry
-	nil,                             // 43: weir.v1.RunLog.SettingsEntry
-	nil,                             // 44: weir.v1.RunLog.TagsEntry
-	nil,                             // 45: weir.v1.RunLog.MetricsEntry
-	nil,                             // 46: weir.v1.RunLabels.TagsEntry
-	(*timestamppb.Timestamp)(nil),   // 47: google.protobuf.Timestamp
-	(*Run)(nil),                     // 48: weir.v1.Run
-	(*Node)(nil),                    // 49: weir.v1.Node
-	(*TaskStatus)(nil),              // 50: weir.v1.TaskStatus
-	(*TaskHello)(nil),               // 51: weir.v1.TaskHello
-	(*Checkpoint)(nil),              // 52: weir.v1.Checkpoint
-	(*CheckpointDamage)(nil),        // 53: weir.v1.CheckpointDamage
-	(*TrustChange)(nil),             // 54: weir.v1.TrustChange
-	(*NodeChange)(nil),              // 55: weir.v1.NodeChange
-	(*NamedVersion)(nil),            // 56: weir.v1.NamedVersion
-	(*RemoveVersionRequest)(nil),    // 57: weir.v1.RemoveVersionRequest
-	(*SetAliasRequest)(nil),         // 58: weir.v1.SetAliasRequest
-	(*Schedule)(nil),                // 59: weir.v1.Schedule
-	(*ChangeScheduleRequest)(nil),   // 60: weir.v1.ChangeScheduleRequest
-	(*ScheduleOwner)(nil),           // 61: weir.v1.ScheduleOwner
-	(*BackfillChange)(nil),          // 62: weir.v1.BackfillChange
-	(*JoinToken)(nil),               // 63: weir.v1.JoinToken
-	(*MachineEntry)(nil),            // 64: weir.v1.MachineEntry
-	(*SecretsChange)(nil),           // 65: weir.v1.SecretsChange
-	(*AccessChange)(nil),            // 66: weir.v1.AccessChange
-	(*ReserveNumbers)(nil),          // 67: weir.v1.ReserveNumbers
-	(*AuditBacklog)(nil),            // 68: weir.v1.AuditBacklog
-	(*JoinedMachine)(nil),           // 69: weir.v1.JoinedMachine
-	(*ShareNameRequest)(nil),        // 70: weir.v1.ShareNameRequest
-	(*QueueSettings)(nil),           // 71: weir.v1.QueueSettings
-	(*Usage)(nil),                   // 72: weir.v1.Usage
-	(*Heads)(nil),                   // 73: weir.v1.Heads
-	(*SetPriorityRequest)(nil),      // 74: weir.v1.SetPriorityRequest
-	(*CopyReport)(nil),              // 75: weir.v1.CopyReport
-	(*TaskLate)(nil),                // 76: weir.v1.TaskLate
-	(*StragglerChange)(nil),         // 77: weir.v1.StragglerChange
-	(*FootprintChange)(nil),         // 78: weir.v1.FootprintChange
-	(*SpikeReport)(nil),             // 79: weir.v1.SpikeReport
-	(*ReplayReport)(nil),            // 80: weir.v1.ReplayReport
-	(*WarningReport)(nil),           // 81: weir.v1.WarningReport
-	(*JobsChange)(nil),              // 82: weir.v1.JobsChange
-	(*Preemptions)(nil),             // 83: weir.v1.Preemptions
-	(*ApprovalDecision)(nil),        // 84: weir.v1.ApprovalDecision
-	(*RunRemoval)(nil),              // 85: weir.v1.RunRemoval
-	(*RunsPurged)(nil),              // 86: weir.v1.RunsPurged
-	(*SetStoreQuotaRequest)(nil),    // 87: weir.v1.SetStoreQuotaRequest
-	(*LoopChange)(nil),              // 88: weir.v1.LoopChange
-	(*NotifyChange)(nil),            // 89: weir.v1.NotifyChange
-	(*StreamAppend)(nil),            // 90: weir.v1.StreamAppend
-	(*StreamEnd)(nil),               // 91: weir.v1.StreamEnd
-	(*SearchUpdate)(nil),            // 92: weir.v1.SearchUpdate
-	(*HashState)(nil),               // 93: weir.v1.HashState
-	(*Coordinator)(nil),             // 94: weir.v1.Coordinator
-	(*Layout)(nil),                  // 95: weir.v1.Layout
-	(*ChangeDeploymentRequest)(nil), // 96: weir.v1.ChangeDeploymentRequest
-	(*Step)(nil),                    // 97: weir.v1.Step
-	(*InputFile)(nil),               // 98: weir.v1.InputFile
-	(*Content)(nil),                 // 99: weir.v1.Content
-	(*NameUse)(nil),                 // 100: weir.v1.NameUse
-	(*StreamRewind)(nil),            // 101: weir.v1.StreamRewind
-	(*Resources)(nil),               // 102: weir.v1.Resources
-	(*TaskOutputs)(nil),             // 103: weir.v1.TaskOutputs
-	(*TaskFailure)(nil),             // 104: weir.v1.TaskFailure
-	(*ServingStatus)(nil),           // 105: weir.v1.ServingStatus
-	(*Deployment)(nil),              // 106: weir.v1.Deployment
-	(*ModelVersion)(nil),            // 107: weir.v1.ModelVersion
-	(*Access)(nil),                  // 108: weir.v1.Access
-	(*LogArchive)(nil),              // 109: weir.v1.LogArchive
-	(*RejoinWindow)(nil),            // 110: weir.v1.RejoinWindow
-	(*StoreState)(nil),              // 111: weir.v1.StoreState
-	(*Outboxes)(nil),                // 112: weir.v1.Outboxes
-	(RunState)(0),                   // 113: weir.v1.RunState
-	(*LoggedData)(nil),              // 114: weir.v1.LoggedData
-	(*LoggedModel)(nil),             // 115: weir.v1.LoggedModel
-	(*RunRecord)(nil),               // 116: weir.v1.RunRecord
-	(*Stream)(nil),                  // 117: weir.v1.Stream
-	(*MetricSummary)(nil),           // 118: weir.v1.MetricSummary
-	(*LoggedMetric)(nil),            // 119: weir.v1.LoggedMetric
+	(*TurnStart)(nil),               // 37: weir.v1.TurnStart
+	nil,                             // 38: weir.v1.Recovery.StreamsEntry
+	nil,                             // 39: weir.v1.Reuse.OutputsEntry
+	nil,                             // 40: weir.v1.Reuse.MetricsEntry
+	nil,                             // 41: weir.v1.Reuse.MetricSummariesEntry
+	nil,                             // 42: weir.v1.RunRetry.InputsEntry
+	nil,                             // 43: weir.v1.Base.AliasesEntry
+	nil,                             // 44: weir.v1.Base.MovedAtEntry
+	nil,                             // 45: weir.v1.RunLog.SettingsEntry
+	nil,                             // 46: weir.v1.RunLog.TagsEntry
+	nil,                             // 47: weir.v1.RunLog.MetricsEntry
+	nil,                             // 48: weir.v1.RunLabels.TagsEntry
+	(*timestamppb.Timestamp)(nil),   // 49: google.protobuf.Timestamp
+	(*Run)(nil),                     // 50: weir.v1.Run
+	(*Node)(nil),                    // 51: weir.v1.Node
+	(*TaskStatus)(nil),              // 52: weir.v1.TaskStatus
+	(*TaskHello)(nil),               // 53: weir.v1.TaskHello
+	(*Checkpoint)(nil),              // 54: weir.v1.Checkpoint
+	(*CheckpointDamage)(nil),        // 55: weir.v1.CheckpointDamage
+	(*TrustChange)(nil),             // 56: weir.v1.TrustChange
+	(*NodeChange)(nil),              // 57: weir.v1.NodeChange
+	(*NamedVersion)(nil),            // 58: weir.v1.NamedVersion
+	(*RemoveVersionRequest)(nil),    // 59: weir.v1.RemoveVersionRequest
+	(*SetAliasRequest)(nil),         // 60: weir.v1.SetAliasRequest
+	(*Schedule)(nil),                // 61: weir.v1.Schedule
+	(*ChangeScheduleRequest)(nil),   // 62: weir.v1.ChangeScheduleRequest
+	(*ScheduleOwner)(nil),           // 63: weir.v1.ScheduleOwner
+	(*BackfillChange)(nil),          // 64: weir.v1.BackfillChange
+	(*JoinToken)(nil),               // 65: weir.v1.JoinToken
+	(*MachineEntry)(nil),            // 66: weir.v1.MachineEntry
+	(*SecretsChange)(nil),           // 67: weir.v1.SecretsChange
+	(*AccessChange)(nil),            // 68: weir.v1.AccessChange
+	(*ReserveNumbers)(nil),          // 69: weir.v1.ReserveNumbers
+	(*AuditBacklog)(nil),            // 70: weir.v1.AuditBacklog
+	(*JoinedMachine)(nil),           // 71: weir.v1.JoinedMachine
+	(*ShareNameRequest)(nil),        // 72: weir.v1.ShareNameRequest
+	(*QueueSettings)(nil),           // 73: weir.v1.QueueSettings
+	(*Usage)(nil),                   // 74: weir.v1.Usage
+	(*Heads)(nil),                   // 75: weir.v1.Heads
+	(*SetPriorityRequest)(nil),      // 76: weir.v1.SetPriorityRequest
+	(*CopyReport)(nil),              // 77: weir.v1.CopyReport
+	(*TaskLate)(nil),                // 78: weir.v1.TaskLate
+	(*StragglerChange)(nil),         // 79: weir.v1.StragglerChange
+	(*FootprintChange)(nil),         // 80: weir.v1.FootprintChange
+	(*SpikeReport)(nil),             // 81: weir.v1.SpikeReport
+	(*ReplayReport)(nil),            // 82: weir.v1.ReplayReport
+	(*WarningReport)(nil),           // 83: weir.v1.WarningReport
+	(*JobsChange)(nil),              // 84: weir.v1.JobsChange
+	(*Preemptions)(nil),             // 85: weir.v1.Preemptions
+	(*ApprovalDecision)(nil),        // 86: weir.v1.ApprovalDecision
+	(*RunRemoval)(nil),              // 87: weir.v1.RunRemoval
+	(*RunsPurged)(nil),              // 88: weir.v1.RunsPurged
+	(*SetStoreQuotaRequest)(nil),    // 89: weir.v1.SetStoreQuotaRequest
+	(*LoopChange)(nil),              // 90: weir.v1.LoopChange
+	(*NotifyChange)(nil),            // 91: weir.v1.NotifyChange
+	(*StreamAppend)(nil),            // 92: weir.v1.StreamAppend
+	(*StreamEnd)(nil),               // 93: weir.v1.StreamEnd
+	(*SearchUpdate)(nil),            // 94: weir.v1.SearchUpdate
+	(*HashState)(nil),               // 95: weir.v1.HashState
+	(*Coordinator)(nil),             // 96: weir.v1.Coordinator
+	(*Layout)(nil),                  // 97: weir.v1.Layout
+	(*ChangeDeploymentRequest)(nil), // 98: weir.v1.ChangeDeploymentRequest
+	(*Step)(nil),                    // 99: weir.v1.Step
+	(*InputFile)(nil),               // 100: weir.v1.InputFile
+	(*Content)(nil),                 // 101: weir.v1.Content
+	(*NameUse)(nil),                 // 102: weir.v1.NameUse
+	(*StreamRewind)(nil),            // 103: weir.v1.StreamRewind
+	(*Resources)(nil),               // 104: weir.v1.Resources
+	(*TaskOutputs)(nil),             // 105: weir.v1.TaskOutputs
+	(*TaskFailure)(nil),             // 106: weir.v1.TaskFailure
+	(*ServingStatus)(nil),           // 107: weir.v1.ServingStatus
+	(*Deployment)(nil),              // 108: weir.v1.Deployment
+	(*ModelVersion)(nil),            // 109: weir.v1.ModelVersion
+	(*Access)(nil),                  // 110: weir.v1.Access
+	(*LogArchive)(nil),              // 111: weir.v1.LogArchive
+	(*RejoinWindow)(nil),            // 112: weir.v1.RejoinWindow
+	(*StoreState)(nil),              // 113: weir.v1.StoreState
+	(*Outboxes)(nil),                // 114: weir.v1.Outboxes
+	(RunState)(0),                   // 115: weir.v1.RunState
+	(*LoggedData)(nil),              // 116: weir.v1.LoggedData
+	(*LoggedModel)(nil),             // 117: weir.v1.LoggedModel
+	(*RunRecord)(nil),               // 118: weir.v1.RunRecord
+	(*Stream)(nil),                  // 119: weir.v1.Stream
+	(*MetricSummary)(nil),           // 120: weir.v1.MetricSummary
+	(*LoggedMetric)(nil),            // 121: weir.v1.LoggedMetric
 }
 var file_weir_v1_log_proto_depIdxs = []int32{
-	47,  // 0: weir.v1.Entry.time:type_name -> google.protobuf.Timestamp
+	49,  // 0: weir.v1.Entry.time:type_name -> google.protobuf.Timestamp
 	9,   // 1: weir.v1.Entry.reached:type_name -> weir.v1.Reached
 	33,  // 2: weir.v1.Entry.returning:type_name -> weir.v1.ReturningRun
-	48,  // 3: weir.v1.Entry.submit:type_name -> weir.v1.Run
-	49,  // 4: weir.v1.Entry.node_joined:type_name -> weir.v1.Node
+	50,  // 3: weir.v1.Entry.submit:type_name -> weir.v1.Run
+	51,  // 4: weir.v1.Entry.node_joined:type_name -> weir.v1.Node
 	21,  // 5: weir.v1.Entry.node_lost:type_name -> weir.v1.NodeLost
 	23,  // 6: weir.v1.Entry.placements:type_name -> weir.v1.Placements
-	50,  // 7: weir.v1.Entry.task_status:type_name -> weir.v1.TaskStatus
-	51,  // 8: weir.v1.Entry.task_joined:type_name -> weir.v1.TaskHello
+	52,  // 7: weir.v1.Entry.task_status:type_name -> weir.v1.TaskStatus
+	53,  // 8: weir.v1.Entry.task_joined:type_name -> weir.v1.TaskHello
 	24,  // 9: weir.v1.Entry.delivery:type_name -> weir.v1.TaskDelivery
-	52,  // 10: weir.v1.Entry.checkpoint:type_name -> weir.v1.Checkpoint
+	54,  // 10: weir.v1.Entry.checkpoint:type_name -> weir.v1.Checkpoint
 	13,  // 11: weir.v1.Entry.training_failure:type_name -> weir.v1.TrainingFailure
 	10,  // 12: weir.v1.Entry.coordinators:type_name -> weir.v1.Coordinators
 	11,  // 13: weir.v1.Entry.retry:type_name -> weir.v1.RunRetry
 	12,  // 14: weir.v1.Entry.scale:type_name -> weir.v1.RunScale
-	53,  // 15: weir.v1.Entry.damage:type_name -> weir.v1.CheckpointDamage
+	55,  // 15: weir.v1.Entry.damage:type_name -> weir.v1.CheckpointDamage
 	14,  // 16: weir.v1.Entry.reservation:type_name -> weir.v1.Reservation
 	2,   // 17: weir.v1.Entry.deploys:type_name -> weir.v1.Deploys
 	4,   // 18: weir.v1.Entry.change_deployments:type_name -> weir.v1.DeploymentChanges
 	7,   // 19: weir.v1.Entry.child_runs:type_name -> weir.v1.ChildRuns
-	54,  // 20: weir.v1.Entry.trust:type_name -> weir.v1.TrustChange
+	56,  // 20: weir.v1.Entry.trust:type_name -> weir.v1.TrustChange
 	15,  // 21: weir.v1.Entry.scale_deployments:type_name -> weir.v1.DeploymentScales
 	18,  // 22: weir.v1.Entry.served:type_name -> weir.v1.Servings
 	20,  // 23: weir.v1.Entry.pool_size:type_name -> weir.v1.PoolSize
@@ -4824,128 +4935,133 @@ var file_weir_v1_log_proto_depIdxs = []int32{
 	34,  // 25: weir.v1.Entry.labels:type_name -> weir.v1.RunLabels
 	32,  // 26: weir.v1.Entry.expiry:type_name -> weir.v1.Expiry
 	31,  // 27: weir.v1.Entry.log_run:type_name -> weir.v1.RunLog
-	55,  // 28: weir.v1.Entry.change_node:type_name -> weir.v1.NodeChange
-	56,  // 29: weir.v1.Entry.add_version:type_name -> weir.v1.NamedVersion
-	57,  // 30: weir.v1.Entry.remove_version:type_name -> weir.v1.RemoveVersionRequest
-	58,  // 31: weir.v1.Entry.set_alias:type_name -> weir.v1.SetAliasRequest
-	59,  // 32: weir.v1.Entry.put_schedule:type_name -> weir.v1.Schedule
-	60,  // 33: weir.v1.Entry.change_schedule:type_name -> weir.v1.ChangeScheduleRequest
+	57,  // 28: weir.v1.Entry.change_node:type_name -> weir.v1.NodeChange
+	58,  // 29: weir.v1.Entry.add_version:type_name -> weir.v1.NamedVersion
+	59,  // 30: weir.v1.Entry.remove_version:type_name -> weir.v1.RemoveVersionRequest
+	60,  // 31: weir.v1.Entry.set_alias:type_name -> weir.v1.SetAliasRequest
+	61,  // 32: weir.v1.Entry.put_schedule:type_name -> weir.v1.Schedule
+	62,  // 33: weir.v1.Entry.change_schedule:type_name -> weir.v1.ChangeScheduleRequest
 	27,  // 34: weir.v1.Entry.schedule_instant:type_name -> weir.v1.ScheduleInstant
 	28,  // 35: weir.v1.Entry.schedule_failure:type_name -> weir.v1.ScheduleFailure
-	61,  // 36: weir.v1.Entry.schedule_owner:type_name -> weir.v1.ScheduleOwner
-	62,  // 37: weir.v1.Entry.change_backfill:type_name -> weir.v1.BackfillChange
+	63,  // 36: weir.v1.Entry.schedule_owner:type_name -> weir.v1.ScheduleOwner
+	64,  // 37: weir.v1.Entry.change_backfill:type_name -> weir.v1.BackfillChange
 	5,   // 38: weir.v1.Entry.reuses:type_name -> weir.v1.Reuses
-	63,  // 39: weir.v1.Entry.add_join_token:type_name -> weir.v1.JoinToken
-	64,  // 40: weir.v1.Entry.machine_joined:type_name -> weir.v1.MachineEntry
-	65,  // 41: weir.v1.Entry.change_secrets:type_name -> weir.v1.SecretsChange
-	66,  // 42: weir.v1.Entry.change_access:type_name -> weir.v1.AccessChange
+	65,  // 39: weir.v1.Entry.add_join_token:type_name -> weir.v1.JoinToken
+	66,  // 40: weir.v1.Entry.machine_joined:type_name -> weir.v1.MachineEntry
+	67,  // 41: weir.v1.Entry.change_secrets:type_name -> weir.v1.SecretsChange
+	68,  // 42: weir.v1.Entry.change_access:type_name -> weir.v1.AccessChange
 	1,   // 43: weir.v1.Entry.recovery:type_name -> weir.v1.Recovery
-	67,  // 44: weir.v1.Entry.reserve_numbers:type_name -> weir.v1.ReserveNumbers
-	68,  // 45: weir.v1.Entry.audit_backlog:type_name -> weir.v1.AuditBacklog
-	69,  // 46: weir.v1.Entry.rejoin_node:type_name -> weir.v1.JoinedMachine
-	70,  // 47: weir.v1.Entry.share_name:type_name -> weir.v1.ShareNameRequest
-	71,  // 48: weir.v1.Entry.queue_settings:type_name -> weir.v1.QueueSettings
-	72,  // 49: weir.v1.Entry.usage:type_name -> weir.v1.Usage
-	73,  // 50: weir.v1.Entry.heads:type_name -> weir.v1.Heads
-	74,  // 51: weir.v1.Entry.set_priority:type_name -> weir.v1.SetPriorityRequest
-	75,  // 52: weir.v1.Entry.copy:type_name -> weir.v1.CopyReport
-	76,  // 53: weir.v1.Entry.late:type_name -> weir.v1.TaskLate
-	77,  // 54: weir.v1.Entry.straggler:type_name -> weir.v1.StragglerChange
-	78,  // 55: weir.v1.Entry.footprint:type_name -> weir.v1.FootprintChange
-	79,  // 56: weir.v1.Entry.spikes:type_name -> weir.v1.SpikeReport
-	80,  // 57: weir.v1.Entry.replay:type_name -> weir.v1.ReplayReport
-	81,  // 58: weir.v1.Entry.warnings:type_name -> weir.v1.WarningReport
-	82,  // 59: weir.v1.Entry.change_jobs:type_name -> weir.v1.JobsChange
-	83,  // 60: weir.v1.Entry.preempt:type_name -> weir.v1.Preemptions
-	84,  // 61: weir.v1.Entry.decide_approval:type_name -> weir.v1.ApprovalDecision
-	85,  // 62: weir.v1.Entry.remove_runs:type_name -> weir.v1.RunRemoval
-	86,  // 63: weir.v1.Entry.runs_purged:type_name -> weir.v1.RunsPurged
-	87,  // 64: weir.v1.Entry.set_store_quota:type_name -> weir.v1.SetStoreQuotaRequest
-	88,  // 65: weir.v1.Entry.change_loop:type_name -> weir.v1.LoopChange
-	89,  // 66: weir.v1.Entry.notify:type_name -> weir.v1.NotifyChange
-	90,  // 67: weir.v1.Entry.append_segments:type_name -> weir.v1.StreamAppend
-	91,  // 68: weir.v1.Entry.end_stream:type_name -> weir.v1.StreamEnd
-	92,  // 69: weir.v1.Entry.update_search:type_name -> weir.v1.SearchUpdate
-	93,  // 70: weir.v1.Entry.hash_state:type_name -> weir.v1.HashState
-	94,  // 71: weir.v1.Recovery.coordinator:type_name -> weir.v1.Coordinator
-	52,  // 72: weir.v1.Recovery.checkpoints:type_name -> weir.v1.Checkpoint
-	67,  // 73: weir.v1.Recovery.numbers:type_name -> weir.v1.ReserveNumbers
-	47,  // 74: weir.v1.Recovery.state_time:type_name -> google.protobuf.Timestamp
-	37,  // 75: weir.v1.Recovery.streams:type_name -> weir.v1.Recovery.StreamsEntry
-	3,   // 76: weir.v1.Deploys.deployments:type_name -> weir.v1.Deploying
-	95,  // 77: weir.v1.Deploying.layout:type_name -> weir.v1.Layout
-	96,  // 78: weir.v1.DeploymentChanges.changes:type_name -> weir.v1.ChangeDeploymentRequest
-	6,   // 79: weir.v1.Reuses.steps:type_name -> weir.v1.Reuse
-	38,  // 80: weir.v1.Reuse.outputs:type_name -> weir.v1.Reuse.OutputsEntry
-	39,  // 81: weir.v1.Reuse.metrics:type_name -> weir.v1.Reuse.MetricsEntry
-	40,  // 82: weir.v1.Reuse.metric_summaries:type_name -> weir.v1.Reuse.MetricSummariesEntry
-	8,   // 83: weir.v1.ChildRuns.runs:type_name -> weir.v1.ChildRun
-	48,  // 84: weir.v1.ChildRun.run:type_name -> weir.v1.Run
-	11,  // 85: weir.v1.ChildRun.retry:type_name -> weir.v1.RunRetry
-	94,  // 86: weir.v1.Coordinators.coordinators:type_name -> weir.v1.Coordinator
-	97,  // 87: weir.v1.RunRetry.steps:type_name -> weir.v1.Step
-	41,  // 88: weir.v1.RunRetry.inputs:type_name -> weir.v1.RunRetry.InputsEntry
-	98,  // 89: weir.v1.RunRetry.files:type_name -> weir.v1.InputFile
-	99,  // 90: weir.v1.RunRetry.file_list:type_name -> weir.v1.Content
-	100, // 91: weir.v1.RunRetry.names:type_name -> weir.v1.NameUse
-	101, // 92: weir.v1.RunRetry.rewind:type_name -> weir.v1.StreamRewind
-	102, // 93: weir.v1.Reservation.resources:type_name -> weir.v1.Resources
-	16,  // 94: weir.v1.DeploymentScales.scales:type_name -> weir.v1.DeploymentScale
-	17,  // 95: weir.v1.DeploymentScale.range:type_name -> weir.v1.ReplicaRange
-	19,  // 96: weir.v1.Servings.outcomes:type_name -> weir.v1.Serving
-	102, // 97: weir.v1.PoolSize.resources:type_name -> weir.v1.Resources
-	102, // 98: weir.v1.Placement.rest:type_name -> weir.v1.Resources
-	22,  // 99: weir.v1.Placements.placements:type_name -> weir.v1.Placement
-	103, // 100: weir.v1.TaskDelivery.outputs:type_name -> weir.v1.TaskOutputs
-	104, // 101: weir.v1.TaskDelivery.failure:type_name -> weir.v1.TaskFailure
-	105, // 102: weir.v1.TaskDelivery.serving:type_name -> weir.v1.ServingStatus
-	48,  // 103: weir.v1.ClusterState.runs:type_name -> weir.v1.Run
-	106, // 104: weir.v1.ClusterState.deployments:type_name -> weir.v1.Deployment
-	107, // 105: weir.v1.ClusterState.models:type_name -> weir.v1.ModelVersion
-	52,  // 106: weir.v1.ClusterState.checkpoints:type_name -> weir.v1.Checkpoint
-	49,  // 107: weir.v1.ClusterState.nodes:type_name -> weir.v1.Node
-	36,  // 108: weir.v1.ClusterState.receipts:type_name -> weir.v1.Receipt
-	106, // 109: weir.v1.ClusterState.previous_deployments:type_name -> weir.v1.Deployment
-	94,  // 110: weir.v1.ClusterState.coordinators:type_name -> weir.v1.Coordinator
-	35,  // 111: weir.v1.ClusterState.archive:type_name -> weir.v1.RunArchive
-	26,  // 112: weir.v1.ClusterState.bases:type_name -> weir.v1.Base
-	56,  // 113: weir.v1.ClusterState.versions:type_name -> weir.v1.NamedVersion
-	59,  // 114: weir.v1.ClusterState.schedules:type_name -> weir.v1.Schedule
-	106, // 115: weir.v1.ClusterState.pools:type_name -> weir.v1.Deployment
-	108, // 116: weir.v1.ClusterState.access:type_name -> weir.v1.Access
-	109, // 117: weir.v1.ClusterState.log_archive:type_name -> weir.v1.LogArchive
-	68,  // 118: weir.v1.ClusterState.audit_backlog:type_name -> weir.v1.AuditBacklog
-	110, // 119: weir.v1.ClusterState.rejoin_window:type_name -> weir.v1.RejoinWindow
-	71,  // 120: weir.v1.ClusterState.queue_settings:type_name -> weir.v1.QueueSettings
-	72,  // 121: weir.v1.ClusterState.usage:type_name -> weir.v1.Usage
-	73,  // 122: weir.v1.ClusterState.heads:type_name -> weir.v1.Heads
-	111, // 123: weir.v1.ClusterState.store:type_name -> weir.v1.StoreState
-	112, // 124: weir.v1.ClusterState.outboxes:type_name -> weir.v1.Outboxes
-	42,  // 125: weir.v1.Base.aliases:type_name -> weir.v1.Base.AliasesEntry
-	47,  // 126: weir.v1.ScheduleInstant.instant:type_name -> google.protobuf.Timestamp
-	47,  // 127: weir.v1.ScheduleInstant.first:type_name -> google.protobuf.Timestamp
-	47,  // 128: weir.v1.ScheduleInstant.previous:type_name -> google.protobuf.Timestamp
-	47,  // 129: weir.v1.ScheduleInstant.after:type_name -> google.protobuf.Timestamp
-	30,  // 130: weir.v1.Departure.runs:type_name -> weir.v1.Departing
-	113, // 131: weir.v1.RunLog.state:type_name -> weir.v1.RunState
-	47,  // 132: weir.v1.RunLog.ended_at:type_name -> google.protobuf.Timestamp
-	43,  // 133: weir.v1.RunLog.settings:type_name -> weir.v1.RunLog.SettingsEntry
-	44,  // 134: weir.v1.RunLog.tags:type_name -> weir.v1.RunLog.TagsEntry
-	45,  // 135: weir.v1.RunLog.metrics:type_name -> weir.v1.RunLog.MetricsEntry
-	114, // 136: weir.v1.RunLog.data:type_name -> weir.v1.LoggedData
-	115, // 137: weir.v1.RunLog.models:type_name -> weir.v1.LoggedModel
-	47,  // 138: weir.v1.Expiry.until:type_name -> google.protobuf.Timestamp
-	116, // 139: weir.v1.ReturningRun.record:type_name -> weir.v1.RunRecord
-	46,  // 140: weir.v1.RunLabels.tags:type_name -> weir.v1.RunLabels.TagsEntry
-	47,  // 141: weir.v1.RunArchive.swept_until:type_name -> google.protobuf.Timestamp
-	117, // 142: weir.v1.Recovery.StreamsEntry.value:type_name -> weir.v1.Stream
-	118, // 143: weir.v1.Reuse.MetricSummariesEntry.value:type_name -> weir.v1.MetricSummary
-	119, // 144: weir.v1.RunLog.MetricsEntry.value:type_name -> weir.v1.LoggedMetric
-	145, // [145:145] is the sub-list for method output_type
-	145, // [145:145] is the sub-list for method input_type
-	145, // [145:145] is the sub-list for extension type_name
-	145, // [145:145] is the sub-list for extension extendee
-	0,   // [0:145] is the sub-list for field type_name
+	69,  // 44: weir.v1.Entry.reserve_numbers:type_name -> weir.v1.ReserveNumbers
+	70,  // 45: weir.v1.Entry.audit_backlog:type_name -> weir.v1.AuditBacklog
+	71,  // 46: weir.v1.Entry.rejoin_node:type_name -> weir.v1.JoinedMachine
+	72,  // 47: weir.v1.Entry.share_name:type_name -> weir.v1.ShareNameRequest
+	73,  // 48: weir.v1.Entry.queue_settings:type_name -> weir.v1.QueueSettings
+	74,  // 49: weir.v1.Entry.usage:type_name -> weir.v1.Usage
+	75,  // 50: weir.v1.Entry.heads:type_name -> weir.v1.Heads
+	76,  // 51: weir.v1.Entry.set_priority:type_name -> weir.v1.SetPriorityRequest
+	77,  // 52: weir.v1.Entry.copy:type_name -> weir.v1.CopyReport
+	78,  // 53: weir.v1.Entry.late:type_name -> weir.v1.TaskLate
+	79,  // 54: weir.v1.Entry.straggler:type_name -> weir.v1.StragglerChange
+	80,  // 55: weir.v1.Entry.footprint:type_name -> weir.v1.FootprintChange
+	81,  // 56: weir.v1.Entry.spikes:type_name -> weir.v1.SpikeReport
+	82,  // 57: weir.v1.Entry.replay:type_name -> weir.v1.ReplayReport
+	83,  // 58: weir.v1.Entry.warnings:type_name -> weir.v1.WarningReport
+	84,  // 59: weir.v1.Entry.change_jobs:type_name -> weir.v1.JobsChange
+	85,  // 60: weir.v1.Entry.preempt:type_name -> weir.v1.Preemptions
+	86,  // 61: weir.v1.Entry.decide_approval:type_name -> weir.v1.ApprovalDecision
+	87,  // 62: weir.v1.Entry.remove_runs:type_name -> weir.v1.RunRemoval
+	88,  // 63: weir.v1.Entry.runs_purged:type_name -> weir.v1.RunsPurged
+	89,  // 64: weir.v1.Entry.set_store_quota:type_name -> weir.v1.SetStoreQuotaRequest
+	90,  // 65: weir.v1.Entry.change_loop:type_name -> weir.v1.LoopChange
+	91,  // 66: weir.v1.Entry.notify:type_name -> weir.v1.NotifyChange
+	92,  // 67: weir.v1.Entry.append_segments:type_name -> weir.v1.StreamAppend
+	93,  // 68: weir.v1.Entry.end_stream:type_name -> weir.v1.StreamEnd
+	94,  // 69: weir.v1.Entry.update_search:type_name -> weir.v1.SearchUpdate
+	95,  // 70: weir.v1.Entry.hash_state:type_name -> weir.v1.HashState
+	37,  // 71: weir.v1.Entry.start_turn:type_name -> weir.v1.TurnStart
+	96,  // 72: weir.v1.Recovery.coordinator:type_name -> weir.v1.Coordinator
+	54,  // 73: weir.v1.Recovery.checkpoints:type_name -> weir.v1.Checkpoint
+	69,  // 74: weir.v1.Recovery.numbers:type_name -> weir.v1.ReserveNumbers
+	49,  // 75: weir.v1.Recovery.state_time:type_name -> google.protobuf.Timestamp
+	38,  // 76: weir.v1.Recovery.streams:type_name -> weir.v1.Recovery.StreamsEntry
+	3,   // 77: weir.v1.Deploys.deployments:type_name -> weir.v1.Deploying
+	97,  // 78: weir.v1.Deploying.layout:type_name -> weir.v1.Layout
+	98,  // 79: weir.v1.DeploymentChanges.changes:type_name -> weir.v1.ChangeDeploymentRequest
+	6,   // 80: weir.v1.Reuses.steps:type_name -> weir.v1.Reuse
+	39,  // 81: weir.v1.Reuse.outputs:type_name -> weir.v1.Reuse.OutputsEntry
+	40,  // 82: weir.v1.Reuse.metrics:type_name -> weir.v1.Reuse.MetricsEntry
+	41,  // 83: weir.v1.Reuse.metric_summaries:type_name -> weir.v1.Reuse.MetricSummariesEntry
+	8,   // 84: weir.v1.ChildRuns.runs:type_name -> weir.v1.ChildRun
+	50,  // 85: weir.v1.ChildRun.run:type_name -> weir.v1.Run
+	11,  // 86: weir.v1.ChildRun.retry:type_name -> weir.v1.RunRetry
+	96,  // 87: weir.v1.Coordinators.coordinators:type_name -> weir.v1.Coordinator
+	99,  // 88: weir.v1.RunRetry.steps:type_name -> weir.v1.Step
+	42,  // 89: weir.v1.RunRetry.inputs:type_name -> weir.v1.RunRetry.InputsEntry
+	100, // 90: weir.v1.RunRetry.files:type_name -> weir.v1.InputFile
+	101, // 91: weir.v1.RunRetry.file_list:type_name -> weir.v1.Content
+	102, // 92: weir.v1.RunRetry.names:type_name -> weir.v1.NameUse
+	103, // 93: weir.v1.RunRetry.rewind:type_name -> weir.v1.StreamRewind
+	104, // 94: weir.v1.Reservation.resources:type_name -> weir.v1.Resources
+	16,  // 95: weir.v1.DeploymentScales.scales:type_name -> weir.v1.DeploymentScale
+	17,  // 96: weir.v1.DeploymentScale.range:type_name -> weir.v1.ReplicaRange
+	19,  // 97: weir.v1.Servings.outcomes:type_name -> weir.v1.Serving
+	104, // 98: weir.v1.PoolSize.resources:type_name -> weir.v1.Resources
+	104, // 99: weir.v1.Placement.rest:type_name -> weir.v1.Resources
+	22,  // 100: weir.v1.Placements.placements:type_name -> weir.v1.Placement
+	105, // 101: weir.v1.TaskDelivery.outputs:type_name -> weir.v1.TaskOutputs
+	106, // 102: weir.v1.TaskDelivery.failure:type_name -> weir.v1.TaskFailure
+	107, // 103: weir.v1.TaskDelivery.serving:type_name -> weir.v1.ServingStatus
+	50,  // 104: weir.v1.ClusterState.runs:type_name -> weir.v1.Run
+	108, // 105: weir.v1.ClusterState.deployments:type_name -> weir.v1.Deployment
+	109, // 106: weir.v1.ClusterState.models:type_name -> weir.v1.ModelVersion
+	54,  // 107: weir.v1.ClusterState.checkpoints:type_name -> weir.v1.Checkpoint
+	51,  // 108: weir.v1.ClusterState.nodes:type_name -> weir.v1.Node
+	36,  // 109: weir.v1.ClusterState.receipts:type_name -> weir.v1.Receipt
+	108, // 110: weir.v1.ClusterState.previous_deployments:type_name -> weir.v1.Deployment
+	96,  // 111: weir.v1.ClusterState.coordinators:type_name -> weir.v1.Coordinator
+	35,  // 112: weir.v1.ClusterState.archive:type_name -> weir.v1.RunArchive
+	26,  // 113: weir.v1.ClusterState.bases:type_name -> weir.v1.Base
+	58,  // 114: weir.v1.ClusterState.versions:type_name -> weir.v1.NamedVersion
+	61,  // 115: weir.v1.ClusterState.schedules:type_name -> weir.v1.Schedule
+	108, // 116: weir.v1.ClusterState.pools:type_name -> weir.v1.Deployment
+	110, // 117: weir.v1.ClusterState.access:type_name -> weir.v1.Access
+	111, // 118: weir.v1.ClusterState.log_archive:type_name -> weir.v1.LogArchive
+	70,  // 119: weir.v1.ClusterState.audit_backlog:type_name -> weir.v1.AuditBacklog
+	112, // 120: weir.v1.ClusterState.rejoin_window:type_name -> weir.v1.RejoinWindow
+	73,  // 121: weir.v1.ClusterState.queue_settings:type_name -> weir.v1.QueueSettings
+	74,  // 122: weir.v1.ClusterState.usage:type_name -> weir.v1.Usage
+	75,  // 123: weir.v1.ClusterState.heads:type_name -> weir.v1.Heads
+	113, // 124: weir.v1.ClusterState.store:type_name -> weir.v1.StoreState
+	114, // 125: weir.v1.ClusterState.outboxes:type_name -> weir.v1.Outboxes
+	43,  // 126: weir.v1.Base.aliases:type_name -> weir.v1.Base.AliasesEntry
+	44,  // 127: weir.v1.Base.moved_at:type_name -> weir.v1.Base.MovedAtEntry
+	49,  // 128: weir.v1.ScheduleInstant.instant:type_name -> google.protobuf.Timestamp
+	49,  // 129: weir.v1.ScheduleInstant.first:type_name -> google.protobuf.Timestamp
+	49,  // 130: weir.v1.ScheduleInstant.previous:type_name -> google.protobuf.Timestamp
+	49,  // 131: weir.v1.ScheduleInstant.after:type_name -> google.protobuf.Timestamp
+	30,  // 132: weir.v1.Departure.runs:type_name -> weir.v1.Departing
+	115, // 133: weir.v1.RunLog.state:type_name -> weir.v1.RunState
+	49,  // 134: weir.v1.RunLog.ended_at:type_name -> google.protobuf.Timestamp
+	45,  // 135: weir.v1.RunLog.settings:type_name -> weir.v1.RunLog.SettingsEntry
+	46,  // 136: weir.v1.RunLog.tags:type_name -> weir.v1.RunLog.TagsEntry
+	47,  // 137: weir.v1.RunLog.metrics:type_name -> weir.v1.RunLog.MetricsEntry
+	116, // 138: weir.v1.RunLog.data:type_name -> weir.v1.LoggedData
+	117, // 139: weir.v1.RunLog.models:type_name -> weir.v1.LoggedModel
+	49,  // 140: weir.v1.Expiry.until:type_name -> google.protobuf.Timestamp
+	118, // 141: weir.v1.ReturningRun.record:type_name -> weir.v1.RunRecord
+	48,  // 142: weir.v1.RunLabels.tags:type_name -> weir.v1.RunLabels.TagsEntry
+	49,  // 143: weir.v1.RunArchive.swept_until:type_name -> google.protobuf.Timestamp
+	102, // 144: weir.v1.TurnStart.names:type_name -> weir.v1.NameUse
+	99,  // 145: weir.v1.TurnStart.steps:type_name -> weir.v1.Step
+	119, // 146: weir.v1.Recovery.StreamsEntry.value:type_name -> weir.v1.Stream
+	120, // 147: weir.v1.Reuse.MetricSummariesEntry.value:type_name -> weir.v1.MetricSummary
+	49,  // 148: weir.v1.Base.MovedAtEntry.value:type_name -> google.protobuf.Timestamp
+	121, // 149: weir.v1.RunLog.MetricsEntry.value:type_name -> weir.v1.LoggedMetric
+	150, // [150:150] is the sub-list for method output_type
+	150, // [150:150] is the sub-list for method input_type
+	150, // [150:150] is the sub-list for extension type_name
+	150, // [150:150] is the sub-list for extension extendee
+	0,   // [0:150] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_log_proto_init() }
@@ -5055,6 +5171,7 @@ func file_weir_v1_log_proto_init() {
 		(*Entry_UpdateSearch)(nil),
 		(*Entry_HashState)(nil),
 		(*Entry_RemoveCheckpoints)(nil),
+		(*Entry_StartTurn)(nil),
 	}
 	file_weir_v1_log_proto_msgTypes[8].OneofWrappers = []any{
 		(*ChildRun_Run)(nil),
@@ -5075,7 +5192,7 @@ func file_weir_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_log_proto_rawDesc), len(file_weir_v1_log_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   47,
+			NumMessages:   49,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -705,7 +705,9 @@ type ListQueueResponse struct {
 	// Number of gangs that match the request.
 	Matching uint32 `protobuf:"varint,2,opt,name=matching,proto3" json:"matching,omitempty"`
 	// Total number of waiting gangs.
-	Total         uint32 `protobuf:"varint,3,opt,name=total,proto3" json:"total,omitempty"`
+	Total uint32 `protobuf:"varint,3,opt,name=total,proto3" json:"total,omitempty"`
+	// The runs that wait for another run to continue a model first. They need no nodes yet, so they have no position or step.
+	Turns         []*QueuedGang `protobuf:"bytes,3000,rep,name=turns,proto3" json:"turns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -759,6 +761,13 @@ func (x *ListQueueResponse) GetTotal() uint32 {
 		return x.Total
 	}
 	return 0
+}
+
+func (x *ListQueueResponse) GetTurns() []*QueuedGang {
+	if x != nil {
+		return x.Turns
+	}
+	return nil
 }
 
 // QueuedGang is a step or deployment that is waiting for nodes.
@@ -1417,11 +1426,12 @@ const file_weir_v1_queue_proto_rawDesc = "" +
 	"\x05limit\x18\x01 \x01(\rR\x05limit\x12\x10\n" +
 	"\x03run\x18\x02 \x01(\tR\x03run\x12\x16\n" +
 	"\x06person\x18\x03 \x01(\tR\x06person\x12\x12\n" +
-	"\x04team\x18\x04 \x01(\tR\x04team\"p\n" +
+	"\x04team\x18\x04 \x01(\tR\x04team\"\x9c\x01\n" +
 	"\x11ListQueueResponse\x12)\n" +
 	"\x05gangs\x18\x01 \x03(\v2\x13.weir.v1.QueuedGangR\x05gangs\x12\x1a\n" +
 	"\bmatching\x18\x02 \x01(\rR\bmatching\x12\x14\n" +
-	"\x05total\x18\x03 \x01(\rR\x05total\"\xbb\x04\n" +
+	"\x05total\x18\x03 \x01(\rR\x05total\x12*\n" +
+	"\x05turns\x18\xb8\x17 \x03(\v2\x13.weir.v1.QueuedGangR\x05turns\"\xbb\x04\n" +
 	"\n" +
 	"QueuedGang\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\rR\bposition\x12\x12\n" +
@@ -1544,26 +1554,27 @@ var file_weir_v1_queue_proto_depIdxs = []int32{
 	6,  // 10: weir.v1.Usage.fronts:type_name -> weir.v1.Front
 	23, // 11: weir.v1.Front.since:type_name -> google.protobuf.Timestamp
 	11, // 12: weir.v1.ListQueueResponse.gangs:type_name -> weir.v1.QueuedGang
-	22, // 13: weir.v1.QueuedGang.priority:type_name -> weir.v1.Priority
-	23, // 14: weir.v1.QueuedGang.since:type_name -> google.protobuf.Timestamp
-	24, // 15: weir.v1.QueuedGang.needs:type_name -> weir.v1.Resources
-	1,  // 16: weir.v1.QueuedGang.cause:type_name -> weir.v1.WaitCause
-	23, // 17: weir.v1.QueuedGang.expected:type_name -> google.protobuf.Timestamp
-	2,  // 18: weir.v1.ShowSharesResponse.settings:type_name -> weir.v1.QueueSettings
-	14, // 19: weir.v1.ShowSharesResponse.shares:type_name -> weir.v1.Share
-	3,  // 20: weir.v1.Share.allowance:type_name -> weir.v1.Allowance
-	4,  // 21: weir.v1.Share.used:type_name -> weir.v1.Amount
-	2,  // 22: weir.v1.SetQueueSettingsRequest.settings:type_name -> weir.v1.QueueSettings
-	22, // 23: weir.v1.SetPriorityRequest.priority:type_name -> weir.v1.Priority
-	25, // 24: weir.v1.SetPriorityResponse.run:type_name -> weir.v1.Run
-	22, // 25: weir.v1.SetPriorityResponse.granted:type_name -> weir.v1.Priority
-	3,  // 26: weir.v1.QueueSettings.TeamsEntry.value:type_name -> weir.v1.Allowance
-	3,  // 27: weir.v1.QueueSettings.PeopleEntry.value:type_name -> weir.v1.Allowance
-	28, // [28:28] is the sub-list for method output_type
-	28, // [28:28] is the sub-list for method input_type
-	28, // [28:28] is the sub-list for extension type_name
-	28, // [28:28] is the sub-list for extension extendee
-	0,  // [0:28] is the sub-list for field type_name
+	11, // 13: weir.v1.ListQueueResponse.turns:type_name -> weir.v1.QueuedGang
+	22, // 14: weir.v1.QueuedGang.priority:type_name -> weir.v1.Priority
+	23, // 15: weir.v1.QueuedGang.since:type_name -> google.protobuf.Timestamp
+	24, // 16: weir.v1.QueuedGang.needs:type_name -> weir.v1.Resources
+	1,  // 17: weir.v1.QueuedGang.cause:type_name -> weir.v1.WaitCause
+	23, // 18: weir.v1.QueuedGang.expected:type_name -> google.protobuf.Timestamp
+	2,  // 19: weir.v1.ShowSharesResponse.settings:type_name -> weir.v1.QueueSettings
+	14, // 20: weir.v1.ShowSharesResponse.shares:type_name -> weir.v1.Share
+	3,  // 21: weir.v1.Share.allowance:type_name -> weir.v1.Allowance
+	4,  // 22: weir.v1.Share.used:type_name -> weir.v1.Amount
+	2,  // 23: weir.v1.SetQueueSettingsRequest.settings:type_name -> weir.v1.QueueSettings
+	22, // 24: weir.v1.SetPriorityRequest.priority:type_name -> weir.v1.Priority
+	25, // 25: weir.v1.SetPriorityResponse.run:type_name -> weir.v1.Run
+	22, // 26: weir.v1.SetPriorityResponse.granted:type_name -> weir.v1.Priority
+	3,  // 27: weir.v1.QueueSettings.TeamsEntry.value:type_name -> weir.v1.Allowance
+	3,  // 28: weir.v1.QueueSettings.PeopleEntry.value:type_name -> weir.v1.Allowance
+	29, // [29:29] is the sub-list for method output_type
+	29, // [29:29] is the sub-list for method input_type
+	29, // [29:29] is the sub-list for extension type_name
+	29, // [29:29] is the sub-list for extension extendee
+	0,  // [0:29] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_queue_proto_init() }

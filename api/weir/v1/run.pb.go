@@ -1507,8 +1507,10 @@ type Step struct {
 	Hosting *Hosting `protobuf:"bytes,2501,opt,name=hosting,proto3" json:"hosting,omitempty"`
 	// What a reproducible script has recorded. Since log format 11.
 	Hyperparameters *Hyperparameters `protobuf:"bytes,2700,opt,name=hyperparameters,proto3" json:"hyperparameters,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Set for a step that Weir has added to the run, whose child run replays an earlier job. Since log format 12.
+	Replayed      *ReplayedJob `protobuf:"bytes,3000,opt,name=replayed,proto3" json:"replayed,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Step) Reset() {
@@ -2062,6 +2064,13 @@ func (x *Step) GetHosting() *Hosting {
 func (x *Step) GetHyperparameters() *Hyperparameters {
 	if x != nil {
 		return x.Hyperparameters
+	}
+	return nil
+}
+
+func (x *Step) GetReplayed() *ReplayedJob {
+	if x != nil {
+		return x.Replayed
 	}
 	return nil
 }
@@ -4358,8 +4367,23 @@ type Run struct {
 	NotExact string `protobuf:"bytes,1900,opt,name=not_exact,json=notExact,proto3" json:"not_exact,omitempty"`
 	// The outputs from before a retry, until the run succeeds again. Since log format 10.
 	EarlierOutputs map[string]string `protobuf:"bytes,2204,rep,name=earlier_outputs,json=earlierOutputs,proto3" json:"earlier_outputs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The names that the run continues with a warm start and publishes to. A child run has none. Since log format 12, as are
+	// the following fields.
+	Turns []*Turn `protobuf:"bytes,3000,rep,name=turns,proto3" json:"turns,omitempty"`
+	// No step starts, because other runs have their turns first.
+	AwaitsTurn bool `protobuf:"varint,3001,opt,name=awaits_turn,json=awaitsTurn,proto3" json:"awaits_turn,omitempty"`
+	// The deployments that the run's steps deploy to. An empty name stands for the name of the model.
+	DeploysTo []string `protobuf:"bytes,3002,rep,name=deploys_to,json=deploysTo,proto3" json:"deploys_to,omitempty"`
+	// A user has retried the run.
+	Retried bool `protobuf:"varint,3003,opt,name=retried,proto3" json:"retried,omitempty"`
+	// The run failed during its turn. It stops its successors whose data lacks its records, until it is retried or cancelled.
+	Unlearned bool `protobuf:"varint,3004,opt,name=unlearned,proto3" json:"unlearned,omitempty"`
+	// By the name of the train step.
+	Continuations map[string]*Continuation `protobuf:"bytes,3005,rep,name=continuations,proto3" json:"continuations,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// For a child run that replays a job: the version that the replay replaces.
+	Replaces      uint64 `protobuf:"varint,3006,opt,name=replaces,proto3" json:"replaces,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Run) Reset() {
@@ -4831,6 +4855,55 @@ func (x *Run) GetEarlierOutputs() map[string]string {
 		return x.EarlierOutputs
 	}
 	return nil
+}
+
+func (x *Run) GetTurns() []*Turn {
+	if x != nil {
+		return x.Turns
+	}
+	return nil
+}
+
+func (x *Run) GetAwaitsTurn() bool {
+	if x != nil {
+		return x.AwaitsTurn
+	}
+	return false
+}
+
+func (x *Run) GetDeploysTo() []string {
+	if x != nil {
+		return x.DeploysTo
+	}
+	return nil
+}
+
+func (x *Run) GetRetried() bool {
+	if x != nil {
+		return x.Retried
+	}
+	return false
+}
+
+func (x *Run) GetUnlearned() bool {
+	if x != nil {
+		return x.Unlearned
+	}
+	return false
+}
+
+func (x *Run) GetContinuations() map[string]*Continuation {
+	if x != nil {
+		return x.Continuations
+	}
+	return nil
+}
+
+func (x *Run) GetReplaces() uint64 {
+	if x != nil {
+		return x.Replaces
+	}
+	return 0
 }
 
 // Where a run leaves its parent. The changes are in the run's spec.
@@ -5647,7 +5720,20 @@ type ModelVersion struct {
 	// evaluated in its place, and to which score belongs.
 	RefitOf string `protobuf:"bytes,55,opt,name=refit_of,json=refitOf,proto3" json:"refit_of,omitempty"`
 	// Output only. The team that owns the model.
-	Team          string `protobuf:"bytes,130,opt,name=team,proto3" json:"team,omitempty"`
+	Team string `protobuf:"bytes,130,opt,name=team,proto3" json:"team,omitempty"`
+	// The manifest of the checkpoint from which the version was exported. Since log format 12, as are the following fields.
+	Checkpoint string `protobuf:"bytes,3000,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`
+	// The nearest registered version of this model that the version continues by a warm start; 0 for none.
+	Parent uint64 `protobuf:"varint,3001,opt,name=parent,proto3" json:"parent,omitempty"`
+	// The version whose history a replay has corrected to make this one; 0 for none.
+	Replaces uint64 `protobuf:"varint,3002,opt,name=replaces,proto3" json:"replaces,omitempty"`
+	// The version did not become "latest", because a backfill, a retry or a replay made it.
+	HeldBack bool `protobuf:"varint,3003,opt,name=held_back,json=heldBack,proto3" json:"held_back,omitempty"`
+	// For each alias that a run moved to this version, the version that it had before; 0 for none.
+	Displaced  map[string]uint64   `protobuf:"bytes,3004,rep,name=displaced,proto3" json:"displaced,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	Rejections []*VersionRejection `protobuf:"bytes,3005,rep,name=rejections,proto3" json:"rejections,omitempty"`
+	// A replay has registered the version, so that a later one can continue from it.
+	Intermediate  bool `protobuf:"varint,3006,opt,name=intermediate,proto3" json:"intermediate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5808,6 +5894,55 @@ func (x *ModelVersion) GetTeam() string {
 	return ""
 }
 
+func (x *ModelVersion) GetCheckpoint() string {
+	if x != nil {
+		return x.Checkpoint
+	}
+	return ""
+}
+
+func (x *ModelVersion) GetParent() uint64 {
+	if x != nil {
+		return x.Parent
+	}
+	return 0
+}
+
+func (x *ModelVersion) GetReplaces() uint64 {
+	if x != nil {
+		return x.Replaces
+	}
+	return 0
+}
+
+func (x *ModelVersion) GetHeldBack() bool {
+	if x != nil {
+		return x.HeldBack
+	}
+	return false
+}
+
+func (x *ModelVersion) GetDisplaced() map[string]uint64 {
+	if x != nil {
+		return x.Displaced
+	}
+	return nil
+}
+
+func (x *ModelVersion) GetRejections() []*VersionRejection {
+	if x != nil {
+		return x.Rejections
+	}
+	return nil
+}
+
+func (x *ModelVersion) GetIntermediate() bool {
+	if x != nil {
+		return x.Intermediate
+	}
+	return false
+}
+
 // Deployment serves a model version under a name.
 type Deployment struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
@@ -5879,7 +6014,9 @@ type Deployment struct {
 	PredatesIsolation bool `protobuf:"varint,39,opt,name=predates_isolation,json=predatesIsolation,proto3" json:"predates_isolation,omitempty"`
 	// The most recent losses of dedicated processes, oldest first. Responses also list them in notes, together with those of
 	// shared processes. Since log format 11.
-	Losses        []*ProcessLoss `protobuf:"bytes,40,rep,name=losses,proto3" json:"losses,omitempty"`
+	Losses []*ProcessLoss `protobuf:"bytes,40,rep,name=losses,proto3" json:"losses,omitempty"`
+	// The logical time at which the current version was deployed. Since log format 12.
+	MovedAt       *timestamppb.Timestamp `protobuf:"bytes,3000,opt,name=moved_at,json=movedAt,proto3" json:"moved_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6176,6 +6313,13 @@ func (x *Deployment) GetPredatesIsolation() bool {
 func (x *Deployment) GetLosses() []*ProcessLoss {
 	if x != nil {
 		return x.Losses
+	}
+	return nil
+}
+
+func (x *Deployment) GetMovedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.MovedAt
 	}
 	return nil
 }
@@ -7684,7 +7828,7 @@ var File_weir_v1_run_proto protoreflect.FileDescriptor
 
 const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
-	"\x11weir/v1/run.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x12weir/v1/code.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/gpus.proto\x1a\x12weir/v1/jobs.proto\x1a\x14weir/v1/labels.proto\x1a\x12weir/v1/late.proto\x1a\x14weir/v1/ledger.proto\x1a\x14weir/v1/logged.proto\x1a\x14weir/v1/timing.proto\x1a\x17weir/v1/looppages.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x14weir/v1/notify.proto\x1a\x15weir/v1/preempt.proto\x1a\x14weir/v1/scores.proto\x1a\x14weir/v1/search.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x13weir/v1/store.proto\x1a\x14weir/v1/stream.proto\"?\n" +
+	"\x11weir/v1/run.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x16weir/v1/approval.proto\x1a\x13weir/v1/chain.proto\x1a\x12weir/v1/code.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/gpus.proto\x1a\x12weir/v1/jobs.proto\x1a\x14weir/v1/labels.proto\x1a\x12weir/v1/late.proto\x1a\x14weir/v1/ledger.proto\x1a\x14weir/v1/logged.proto\x1a\x14weir/v1/timing.proto\x1a\x17weir/v1/looppages.proto\x1a\x19weir/v1/logicaltime.proto\x1a\x14weir/v1/notify.proto\x1a\x15weir/v1/preempt.proto\x1a\x14weir/v1/scores.proto\x1a\x14weir/v1/search.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x13weir/v1/store.proto\x1a\x14weir/v1/stream.proto\"?\n" +
 	"\x05Fence\x12 \n" +
 	"\vincarnation\x18\x01 \x01(\rR\vincarnation\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\"\xfa\x01\n" +
@@ -7786,7 +7930,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\avacated\x18\x9a\x05 \x03(\rR\avacated\x12%\n" +
 	"\x05where\x18\x9b\x05 \x03(\v2\x0e.weir.v1.WhereR\x05where\x12\x17\n" +
 	"\x06spread\x18\x9c\x05 \x01(\tR\x06spread\x12\x1c\n" +
-	"\tcpu_grows\x18\xc4\x13 \x01(\bR\bcpuGrows\"\xaa\x1b\n" +
+	"\tcpu_grows\x18\xc4\x13 \x01(\bR\bcpuGrows\"\xdd\x1b\n" +
 	"\x04Step\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\boperator\x18\x02 \x01(\tR\boperator\x12\x16\n" +
@@ -7875,7 +8019,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x10metric_summaries\x18\xe0\x12 \x03(\v2\".weir.v1.Step.MetricSummariesEntryR\x0fmetricSummaries\x12\x1a\n" +
 	"\bmay_host\x18\xc4\x13 \x01(\bR\amayHost\x12+\n" +
 	"\ahosting\x18\xc5\x13 \x01(\v2\x10.weir.v1.HostingR\ahosting\x12C\n" +
-	"\x0fhyperparameters\x18\x8c\x15 \x01(\v2\x18.weir.v1.HyperparametersR\x0fhyperparameters\x1a:\n" +
+	"\x0fhyperparameters\x18\x8c\x15 \x01(\v2\x18.weir.v1.HyperparametersR\x0fhyperparameters\x121\n" +
+	"\breplayed\x18\xb8\x17 \x01(\v2\x14.weir.v1.ReplayedJobR\breplayed\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aA\n" +
@@ -8089,7 +8234,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"CodeFolder\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
 	"\acontent\x18\x02 \x01(\v2\x10.weir.v1.ContentR\acontent\x12+\n" +
-	"\x06origin\x18\x03 \x01(\v2\x13.weir.v1.CodeOriginR\x06origin\"\xb8\x15\n" +
+	"\x06origin\x18\x03 \x01(\v2\x13.weir.v1.CodeOriginR\x06origin\"\x98\x18\n" +
 	"\x03Run\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x1a\n" +
@@ -8165,7 +8310,16 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x04fork\x18\xb0\t \x01(\v2\r.weir.v1.ForkR\x04fork\x12:\n" +
 	"\rexcluded_gpus\x18\xce\x0e \x03(\v2\x14.weir.v1.ExcludedGpuR\fexcludedGpus\x12\x1c\n" +
 	"\tnot_exact\x18\xec\x0e \x01(\tR\bnotExact\x12J\n" +
-	"\x0fearlier_outputs\x18\x9c\x11 \x03(\v2 .weir.v1.Run.EarlierOutputsEntryR\x0eearlierOutputs\x1a9\n" +
+	"\x0fearlier_outputs\x18\x9c\x11 \x03(\v2 .weir.v1.Run.EarlierOutputsEntryR\x0eearlierOutputs\x12$\n" +
+	"\x05turns\x18\xb8\x17 \x03(\v2\r.weir.v1.TurnR\x05turns\x12 \n" +
+	"\vawaits_turn\x18\xb9\x17 \x01(\bR\n" +
+	"awaitsTurn\x12\x1e\n" +
+	"\n" +
+	"deploys_to\x18\xba\x17 \x03(\tR\tdeploysTo\x12\x19\n" +
+	"\aretried\x18\xbb\x17 \x01(\bR\aretried\x12\x1d\n" +
+	"\tunlearned\x18\xbc\x17 \x01(\bR\tunlearned\x12F\n" +
+	"\rcontinuations\x18\xbd\x17 \x03(\v2\x1f.weir.v1.Run.ContinuationsEntryR\rcontinuations\x12\x1b\n" +
+	"\breplaces\x18\xbe\x17 \x01(\x04R\breplaces\x1a9\n" +
 	"\vInputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a<\n" +
@@ -8186,7 +8340,10 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aA\n" +
 	"\x13EarlierOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xd1\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1aW\n" +
+	"\x12ContinuationsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12+\n" +
+	"\x05value\x18\x02 \x01(\v2\x15.weir.v1.ContinuationR\x05value:\x028\x01\"\xd1\x02\n" +
 	"\x04Fork\x12\x10\n" +
 	"\x03run\x18\x01 \x01(\tR\x03run\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x12\n" +
@@ -8258,7 +8415,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x10steps_per_second\x18\xfc\x11 \x01(\x01R\x0estepsPerSecond\x1a@\n" +
 	"\x12ContributionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\x9b\x04\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xf4\x06\n" +
 	"\fModelVersion\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x16\n" +
@@ -8278,7 +8435,21 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x0flower_is_better\x185 \x01(\bR\rlowerIsBetter\x12+\n" +
 	"\x11direction_unknown\x186 \x01(\bR\x10directionUnknown\x12\x19\n" +
 	"\brefit_of\x187 \x01(\tR\arefitOf\x12\x13\n" +
-	"\x04team\x18\x82\x01 \x01(\tR\x04team\"\x9d\n" +
+	"\x04team\x18\x82\x01 \x01(\tR\x04team\x12\x1f\n" +
+	"\n" +
+	"checkpoint\x18\xb8\x17 \x01(\tR\n" +
+	"checkpoint\x12\x17\n" +
+	"\x06parent\x18\xb9\x17 \x01(\x04R\x06parent\x12\x1b\n" +
+	"\breplaces\x18\xba\x17 \x01(\x04R\breplaces\x12\x1c\n" +
+	"\theld_back\x18\xbb\x17 \x01(\bR\bheldBack\x12C\n" +
+	"\tdisplaced\x18\xbc\x17 \x03(\v2$.weir.v1.ModelVersion.DisplacedEntryR\tdisplaced\x12:\n" +
+	"\n" +
+	"rejections\x18\xbd\x17 \x03(\v2\x19.weir.v1.VersionRejectionR\n" +
+	"rejections\x12#\n" +
+	"\fintermediate\x18\xbe\x17 \x01(\bR\fintermediate\x1a<\n" +
+	"\x0eDisplacedEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xd5\n" +
 	"\n" +
 	"\n" +
 	"Deployment\x12\x12\n" +
@@ -8324,7 +8495,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"generation\x12\x1b\n" +
 	"\tuser_code\x18& \x01(\bR\buserCode\x12-\n" +
 	"\x12predates_isolation\x18' \x01(\bR\x11predatesIsolation\x12,\n" +
-	"\x06losses\x18( \x03(\v2\x14.weir.v1.ProcessLossR\x06losses\"\xbd\x01\n" +
+	"\x06losses\x18( \x03(\v2\x14.weir.v1.ProcessLossR\x06losses\x126\n" +
+	"\bmoved_at\x18\xb8\x17 \x01(\v2\x1a.google.protobuf.TimestampR\amovedAt\"\xbd\x01\n" +
 	"\vProcessLoss\x12.\n" +
 	"\x04time\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x04time\x12\x17\n" +
 	"\atask_id\x18\x02 \x01(\tR\x06taskId\x12\x12\n" +
@@ -8568,7 +8740,7 @@ func file_weir_v1_run_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_run_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_weir_v1_run_proto_msgTypes = make([]protoimpl.MessageInfo, 74)
+var file_weir_v1_run_proto_msgTypes = make([]protoimpl.MessageInfo, 76)
 var file_weir_v1_run_proto_goTypes = []any{
 	(RunState)(0),                 // 0: weir.v1.RunState
 	(StepState)(0),                // 1: weir.v1.StepState
@@ -8645,246 +8817,259 @@ var file_weir_v1_run_proto_goTypes = []any{
 	nil,                           // 72: weir.v1.Run.OutputsEntry
 	nil,                           // 73: weir.v1.Run.TagsEntry
 	nil,                           // 74: weir.v1.Run.EarlierOutputsEntry
-	nil,                           // 75: weir.v1.Progress.ContributionsEntry
-	nil,                           // 76: weir.v1.Node.LabelsEntry
-	nil,                           // 77: weir.v1.Node.GivenLabelsEntry
-	nil,                           // 78: weir.v1.RunSummary.TagsEntry
-	nil,                           // 79: weir.v1.RunSummary.ParamsEntry
-	nil,                           // 80: weir.v1.RunSummary.MetricsEntry
-	(*GpuFailure)(nil),            // 81: weir.v1.GpuFailure
-	(*timestamppb.Timestamp)(nil), // 82: google.protobuf.Timestamp
-	(*Idle)(nil),                  // 83: weir.v1.Idle
-	(*Straggler)(nil),             // 84: weir.v1.Straggler
-	(*Where)(nil),                 // 85: weir.v1.Where
-	(*SecretUse)(nil),             // 86: weir.v1.SecretUse
-	(*CommandGang)(nil),           // 87: weir.v1.CommandGang
-	(*Ledger)(nil),                // 88: weir.v1.Ledger
-	(*JobSpec)(nil),               // 89: weir.v1.JobSpec
-	(*Yield)(nil),                 // 90: weir.v1.Yield
-	(*Software)(nil),              // 91: weir.v1.Software
-	(*CachedResult)(nil),          // 92: weir.v1.CachedResult
-	(*CommandProgress)(nil),       // 93: weir.v1.CommandProgress
-	(*Approval)(nil),              // 94: weir.v1.Approval
-	(*Verdict)(nil),               // 95: weir.v1.Verdict
-	(*Footprint)(nil),             // 96: weir.v1.Footprint
-	(*TrainingStall)(nil),         // 97: weir.v1.TrainingStall
-	(*PythonEnvironment)(nil),     // 98: weir.v1.PythonEnvironment
-	(*Stream)(nil),                // 99: weir.v1.Stream
-	(*WorkingCopy)(nil),           // 100: weir.v1.WorkingCopy
-	(*LoopPages)(nil),             // 101: weir.v1.LoopPages
-	(*FailureLimit)(nil),          // 102: weir.v1.FailureLimit
-	(*Search)(nil),                // 103: weir.v1.Search
-	(MetricOrigin)(0),             // 104: weir.v1.MetricOrigin
-	(*SegmentLosses)(nil),         // 105: weir.v1.SegmentLosses
-	(*CodeOrigin)(nil),            // 106: weir.v1.CodeOrigin
-	(*LogicalTime)(nil),           // 107: weir.v1.LogicalTime
-	(*Subscription)(nil),          // 108: weir.v1.Subscription
-	(*Logged)(nil),                // 109: weir.v1.Logged
-	(*JobControl)(nil),            // 110: weir.v1.JobControl
-	(*ExcludedGpu)(nil),           // 111: weir.v1.ExcludedGpu
-	(*Trial)(nil),                 // 112: weir.v1.Trial
-	(*ServedVersion)(nil),         // 113: weir.v1.ServedVersion
-	(*Layout)(nil),                // 114: weir.v1.Layout
-	(*RuntimeExit)(nil),           // 115: weir.v1.RuntimeExit
-	(*Measures)(nil),              // 116: weir.v1.Measures
-	(*LabelWindow)(nil),           // 117: weir.v1.LabelWindow
-	(*DeploymentCondition)(nil),   // 118: weir.v1.DeploymentCondition
-	(*DriftSettings)(nil),         // 119: weir.v1.DriftSettings
-	(*WithheldGpu)(nil),           // 120: weir.v1.WithheldGpu
-	(*RemovedRun)(nil),            // 121: weir.v1.RemovedRun
-	(*MetricSummary)(nil),         // 122: weir.v1.MetricSummary
+	nil,                           // 75: weir.v1.Run.ContinuationsEntry
+	nil,                           // 76: weir.v1.Progress.ContributionsEntry
+	nil,                           // 77: weir.v1.ModelVersion.DisplacedEntry
+	nil,                           // 78: weir.v1.Node.LabelsEntry
+	nil,                           // 79: weir.v1.Node.GivenLabelsEntry
+	nil,                           // 80: weir.v1.RunSummary.TagsEntry
+	nil,                           // 81: weir.v1.RunSummary.ParamsEntry
+	nil,                           // 82: weir.v1.RunSummary.MetricsEntry
+	(*GpuFailure)(nil),            // 83: weir.v1.GpuFailure
+	(*timestamppb.Timestamp)(nil), // 84: google.protobuf.Timestamp
+	(*Idle)(nil),                  // 85: weir.v1.Idle
+	(*Straggler)(nil),             // 86: weir.v1.Straggler
+	(*Where)(nil),                 // 87: weir.v1.Where
+	(*SecretUse)(nil),             // 88: weir.v1.SecretUse
+	(*CommandGang)(nil),           // 89: weir.v1.CommandGang
+	(*Ledger)(nil),                // 90: weir.v1.Ledger
+	(*JobSpec)(nil),               // 91: weir.v1.JobSpec
+	(*Yield)(nil),                 // 92: weir.v1.Yield
+	(*Software)(nil),              // 93: weir.v1.Software
+	(*CachedResult)(nil),          // 94: weir.v1.CachedResult
+	(*CommandProgress)(nil),       // 95: weir.v1.CommandProgress
+	(*Approval)(nil),              // 96: weir.v1.Approval
+	(*Verdict)(nil),               // 97: weir.v1.Verdict
+	(*Footprint)(nil),             // 98: weir.v1.Footprint
+	(*TrainingStall)(nil),         // 99: weir.v1.TrainingStall
+	(*PythonEnvironment)(nil),     // 100: weir.v1.PythonEnvironment
+	(*Stream)(nil),                // 101: weir.v1.Stream
+	(*WorkingCopy)(nil),           // 102: weir.v1.WorkingCopy
+	(*ReplayedJob)(nil),           // 103: weir.v1.ReplayedJob
+	(*LoopPages)(nil),             // 104: weir.v1.LoopPages
+	(*FailureLimit)(nil),          // 105: weir.v1.FailureLimit
+	(*Search)(nil),                // 106: weir.v1.Search
+	(MetricOrigin)(0),             // 107: weir.v1.MetricOrigin
+	(*SegmentLosses)(nil),         // 108: weir.v1.SegmentLosses
+	(*CodeOrigin)(nil),            // 109: weir.v1.CodeOrigin
+	(*LogicalTime)(nil),           // 110: weir.v1.LogicalTime
+	(*Subscription)(nil),          // 111: weir.v1.Subscription
+	(*Logged)(nil),                // 112: weir.v1.Logged
+	(*JobControl)(nil),            // 113: weir.v1.JobControl
+	(*ExcludedGpu)(nil),           // 114: weir.v1.ExcludedGpu
+	(*Turn)(nil),                  // 115: weir.v1.Turn
+	(*VersionRejection)(nil),      // 116: weir.v1.VersionRejection
+	(*Trial)(nil),                 // 117: weir.v1.Trial
+	(*ServedVersion)(nil),         // 118: weir.v1.ServedVersion
+	(*Layout)(nil),                // 119: weir.v1.Layout
+	(*RuntimeExit)(nil),           // 120: weir.v1.RuntimeExit
+	(*Measures)(nil),              // 121: weir.v1.Measures
+	(*LabelWindow)(nil),           // 122: weir.v1.LabelWindow
+	(*DeploymentCondition)(nil),   // 123: weir.v1.DeploymentCondition
+	(*DriftSettings)(nil),         // 124: weir.v1.DriftSettings
+	(*WithheldGpu)(nil),           // 125: weir.v1.WithheldGpu
+	(*RemovedRun)(nil),            // 126: weir.v1.RemovedRun
+	(*MetricSummary)(nil),         // 127: weir.v1.MetricSummary
+	(*Continuation)(nil),          // 128: weir.v1.Continuation
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
 	60,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
-	81,  // 1: weir.v1.Exit.gpu_failure:type_name -> weir.v1.GpuFailure
+	83,  // 1: weir.v1.Exit.gpu_failure:type_name -> weir.v1.GpuFailure
 	3,   // 2: weir.v1.Task.role:type_name -> weir.v1.Role
 	2,   // 3: weir.v1.Task.state:type_name -> weir.v1.TaskState
 	9,   // 4: weir.v1.Task.exit:type_name -> weir.v1.Exit
-	82,  // 5: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
-	82,  // 6: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
-	82,  // 7: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
+	84,  // 5: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
+	84,  // 6: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
+	84,  // 7: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
 	8,   // 8: weir.v1.Task.resources:type_name -> weir.v1.Resources
 	61,  // 9: weir.v1.Task.outputs:type_name -> weir.v1.Task.OutputsEntry
 	14,  // 10: weir.v1.Task.hosting:type_name -> weir.v1.Hosting
-	82,  // 11: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
-	83,  // 12: weir.v1.Task.idle:type_name -> weir.v1.Idle
-	84,  // 13: weir.v1.Task.straggler:type_name -> weir.v1.Straggler
+	84,  // 11: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
+	85,  // 12: weir.v1.Task.idle:type_name -> weir.v1.Idle
+	86,  // 13: weir.v1.Task.straggler:type_name -> weir.v1.Straggler
 	10,  // 14: weir.v1.Failure.task:type_name -> weir.v1.Task
 	3,   // 15: weir.v1.TaskGroup.role:type_name -> weir.v1.Role
 	8,   // 16: weir.v1.TaskGroup.resources:type_name -> weir.v1.Resources
-	85,  // 17: weir.v1.TaskGroup.where:type_name -> weir.v1.Where
+	87,  // 17: weir.v1.TaskGroup.where:type_name -> weir.v1.Where
 	12,  // 18: weir.v1.Step.groups:type_name -> weir.v1.TaskGroup
 	1,   // 19: weir.v1.Step.state:type_name -> weir.v1.StepState
 	10,  // 20: weir.v1.Step.tasks:type_name -> weir.v1.Task
 	62,  // 21: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
 	29,  // 22: weir.v1.Step.assignment:type_name -> weir.v1.Assignment
-	82,  // 23: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
-	82,  // 24: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
-	82,  // 25: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
+	84,  // 23: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
+	84,  // 24: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
+	84,  // 25: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
 	32,  // 26: weir.v1.Step.faults:type_name -> weir.v1.Fault
 	31,  // 27: weir.v1.Step.checkpoint:type_name -> weir.v1.Checkpoint
-	82,  // 28: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
+	84,  // 28: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
 	26,  // 29: weir.v1.Step.children:type_name -> weir.v1.Children
-	86,  // 30: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
-	85,  // 31: weir.v1.Step.where:type_name -> weir.v1.Where
-	87,  // 32: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
-	88,  // 33: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
-	89,  // 34: weir.v1.Step.job:type_name -> weir.v1.JobSpec
-	90,  // 35: weir.v1.Step.yield:type_name -> weir.v1.Yield
-	91,  // 36: weir.v1.Step.software:type_name -> weir.v1.Software
-	92,  // 37: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
-	93,  // 38: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
-	94,  // 39: weir.v1.Step.approval:type_name -> weir.v1.Approval
-	95,  // 40: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
-	96,  // 41: weir.v1.Step.footprint:type_name -> weir.v1.Footprint
-	82,  // 42: weir.v1.Step.awaits_replacement_until:type_name -> google.protobuf.Timestamp
-	97,  // 43: weir.v1.Step.training_stall:type_name -> weir.v1.TrainingStall
-	98,  // 44: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
-	99,  // 45: weir.v1.Step.stream:type_name -> weir.v1.Stream
+	88,  // 30: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
+	87,  // 31: weir.v1.Step.where:type_name -> weir.v1.Where
+	89,  // 32: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
+	90,  // 33: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
+	91,  // 34: weir.v1.Step.job:type_name -> weir.v1.JobSpec
+	92,  // 35: weir.v1.Step.yield:type_name -> weir.v1.Yield
+	93,  // 36: weir.v1.Step.software:type_name -> weir.v1.Software
+	94,  // 37: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
+	95,  // 38: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
+	96,  // 39: weir.v1.Step.approval:type_name -> weir.v1.Approval
+	97,  // 40: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
+	98,  // 41: weir.v1.Step.footprint:type_name -> weir.v1.Footprint
+	84,  // 42: weir.v1.Step.awaits_replacement_until:type_name -> google.protobuf.Timestamp
+	99,  // 43: weir.v1.Step.training_stall:type_name -> weir.v1.TrainingStall
+	100, // 44: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
+	101, // 45: weir.v1.Step.stream:type_name -> weir.v1.Stream
 	24,  // 46: weir.v1.Step.spikes:type_name -> weir.v1.Spike
 	16,  // 47: weir.v1.Step.replay:type_name -> weir.v1.Replay
 	19,  // 48: weir.v1.Step.verdicts:type_name -> weir.v1.JournalFinding
 	15,  // 49: weir.v1.Step.not_exact:type_name -> weir.v1.NotExact
-	100, // 50: weir.v1.Step.working_copies:type_name -> weir.v1.WorkingCopy
+	102, // 50: weir.v1.Step.working_copies:type_name -> weir.v1.WorkingCopy
 	63,  // 51: weir.v1.Step.earlier_outputs:type_name -> weir.v1.Step.EarlierOutputsEntry
 	64,  // 52: weir.v1.Step.metrics:type_name -> weir.v1.Step.MetricsEntry
 	65,  // 53: weir.v1.Step.metric_summaries:type_name -> weir.v1.Step.MetricSummariesEntry
 	14,  // 54: weir.v1.Step.hosting:type_name -> weir.v1.Hosting
 	20,  // 55: weir.v1.Step.hyperparameters:type_name -> weir.v1.Hyperparameters
-	8,   // 56: weir.v1.Hosting.worker_resources:type_name -> weir.v1.Resources
-	18,  // 57: weir.v1.Replay.difference:type_name -> weir.v1.ReplayDifference
-	17,  // 58: weir.v1.Replay.start_over:type_name -> weir.v1.StartOver
-	5,   // 59: weir.v1.JournalFinding.kind:type_name -> weir.v1.FindingKind
-	21,  // 60: weir.v1.JournalFinding.restore:type_name -> weir.v1.RestoreAudit
-	66,  // 61: weir.v1.Hyperparameters.values:type_name -> weir.v1.Hyperparameters.ValuesEntry
-	18,  // 62: weir.v1.ReplayReport.difference:type_name -> weir.v1.ReplayDifference
-	24,  // 63: weir.v1.SpikeReport.spikes:type_name -> weir.v1.Spike
-	27,  // 64: weir.v1.Children.list:type_name -> weir.v1.Child
-	101, // 65: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
-	102, // 66: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
-	103, // 67: weir.v1.Children.search:type_name -> weir.v1.Search
-	0,   // 68: weir.v1.Child.state:type_name -> weir.v1.RunState
-	67,  // 69: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
-	104, // 70: weir.v1.Child.score_origin:type_name -> weir.v1.MetricOrigin
-	7,   // 71: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
-	28,  // 72: weir.v1.Assignment.workers:type_name -> weir.v1.Member
-	28,  // 73: weir.v1.Assignment.servers:type_name -> weir.v1.Member
-	31,  // 74: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
-	30,  // 75: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
-	82,  // 76: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
-	7,   // 77: weir.v1.Copies.fence:type_name -> weir.v1.Fence
-	7,   // 78: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
-	7,   // 79: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
-	82,  // 80: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
-	105, // 81: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
-	3,   // 82: weir.v1.Fault.role:type_name -> weir.v1.Role
-	82,  // 83: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
-	6,   // 84: weir.v1.Event.kind:type_name -> weir.v1.EventKind
-	9,   // 85: weir.v1.Event.exit:type_name -> weir.v1.Exit
-	7,   // 86: weir.v1.Event.fence:type_name -> weir.v1.Fence
-	34,  // 87: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
-	36,  // 88: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
-	106, // 89: weir.v1.CodeFolder.origin:type_name -> weir.v1.CodeOrigin
-	68,  // 90: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
-	34,  // 91: weir.v1.Run.files:type_name -> weir.v1.InputFile
-	0,   // 92: weir.v1.Run.state:type_name -> weir.v1.RunState
-	13,  // 93: weir.v1.Run.steps:type_name -> weir.v1.Step
-	11,  // 94: weir.v1.Run.failure:type_name -> weir.v1.Failure
-	33,  // 95: weir.v1.Run.events:type_name -> weir.v1.Event
-	82,  // 96: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
-	82,  // 97: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
-	82,  // 98: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
-	69,  // 99: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
-	70,  // 100: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
-	71,  // 101: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
-	72,  // 102: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
-	73,  // 103: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
-	43,  // 104: weir.v1.Run.names:type_name -> weir.v1.NameUse
-	82,  // 105: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
-	107, // 106: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
-	82,  // 107: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
-	36,  // 108: weir.v1.Run.file_list:type_name -> weir.v1.Content
-	37,  // 109: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
-	108, // 110: weir.v1.Run.notify:type_name -> weir.v1.Subscription
-	109, // 111: weir.v1.Run.logged:type_name -> weir.v1.Logged
-	4,   // 112: weir.v1.Run.priority:type_name -> weir.v1.Priority
-	110, // 113: weir.v1.Run.job:type_name -> weir.v1.JobControl
-	39,  // 114: weir.v1.Run.fork:type_name -> weir.v1.Fork
-	111, // 115: weir.v1.Run.excluded_gpus:type_name -> weir.v1.ExcludedGpu
-	74,  // 116: weir.v1.Run.earlier_outputs:type_name -> weir.v1.Run.EarlierOutputsEntry
-	31,  // 117: weir.v1.Fork.checkpoint:type_name -> weir.v1.Checkpoint
-	31,  // 118: weir.v1.Fork.best:type_name -> weir.v1.Checkpoint
-	42,  // 119: weir.v1.Fork.record:type_name -> weir.v1.ParentRecord
-	40,  // 120: weir.v1.Fork.earlier_code:type_name -> weir.v1.CodeSpan
-	41,  // 121: weir.v1.ParentRecord.revision:type_name -> weir.v1.Revision
-	43,  // 122: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
-	82,  // 123: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
-	44,  // 124: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
-	75,  // 125: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
-	7,   // 126: weir.v1.Progress.fence:type_name -> weir.v1.Fence
-	88,  // 127: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
-	82,  // 128: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
-	44,  // 129: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
-	10,  // 130: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
-	82,  // 131: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
-	82,  // 132: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
-	8,   // 133: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
-	52,  // 134: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
-	112, // 135: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
-	113, // 136: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
-	51,  // 137: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
-	50,  // 138: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	114, // 139: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
-	85,  // 140: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	49,  // 141: weir.v1.Deployment.losses:type_name -> weir.v1.ProcessLoss
-	82,  // 142: weir.v1.ProcessLoss.time:type_name -> google.protobuf.Timestamp
-	9,   // 143: weir.v1.ProcessLoss.exit:type_name -> weir.v1.Exit
-	115, // 144: weir.v1.ProcessLoss.runtime:type_name -> weir.v1.RuntimeExit
-	116, // 145: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	117, // 146: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
-	108, // 147: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
-	118, // 148: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
-	119, // 149: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
-	82,  // 150: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	113, // 151: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	8,   // 152: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	82,  // 153: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	85,  // 154: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	8,   // 155: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	8,   // 156: weir.v1.Node.used:type_name -> weir.v1.Resources
-	82,  // 157: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	82,  // 158: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	82,  // 159: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	82,  // 160: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	76,  // 161: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	77,  // 162: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	8,   // 163: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	54,  // 164: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
-	82,  // 165: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
-	120, // 166: weir.v1.Node.withheld_gpus:type_name -> weir.v1.WithheldGpu
-	82,  // 167: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
-	54,  // 168: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
-	120, // 169: weir.v1.NodeHealth.failed_gpus:type_name -> weir.v1.WithheldGpu
-	38,  // 170: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	31,  // 171: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	57,  // 172: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	121, // 173: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
-	0,   // 174: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	82,  // 175: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	82,  // 176: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	82,  // 177: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	78,  // 178: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	79,  // 179: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	80,  // 180: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	107, // 181: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
-	1,   // 182: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
-	43,  // 183: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
-	122, // 184: weir.v1.Step.MetricSummariesEntry.value:type_name -> weir.v1.MetricSummary
-	185, // [185:185] is the sub-list for method output_type
-	185, // [185:185] is the sub-list for method input_type
-	185, // [185:185] is the sub-list for extension type_name
-	185, // [185:185] is the sub-list for extension extendee
-	0,   // [0:185] is the sub-list for field type_name
+	103, // 56: weir.v1.Step.replayed:type_name -> weir.v1.ReplayedJob
+	8,   // 57: weir.v1.Hosting.worker_resources:type_name -> weir.v1.Resources
+	18,  // 58: weir.v1.Replay.difference:type_name -> weir.v1.ReplayDifference
+	17,  // 59: weir.v1.Replay.start_over:type_name -> weir.v1.StartOver
+	5,   // 60: weir.v1.JournalFinding.kind:type_name -> weir.v1.FindingKind
+	21,  // 61: weir.v1.JournalFinding.restore:type_name -> weir.v1.RestoreAudit
+	66,  // 62: weir.v1.Hyperparameters.values:type_name -> weir.v1.Hyperparameters.ValuesEntry
+	18,  // 63: weir.v1.ReplayReport.difference:type_name -> weir.v1.ReplayDifference
+	24,  // 64: weir.v1.SpikeReport.spikes:type_name -> weir.v1.Spike
+	27,  // 65: weir.v1.Children.list:type_name -> weir.v1.Child
+	104, // 66: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
+	105, // 67: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
+	106, // 68: weir.v1.Children.search:type_name -> weir.v1.Search
+	0,   // 69: weir.v1.Child.state:type_name -> weir.v1.RunState
+	67,  // 70: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
+	107, // 71: weir.v1.Child.score_origin:type_name -> weir.v1.MetricOrigin
+	7,   // 72: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
+	28,  // 73: weir.v1.Assignment.workers:type_name -> weir.v1.Member
+	28,  // 74: weir.v1.Assignment.servers:type_name -> weir.v1.Member
+	31,  // 75: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
+	30,  // 76: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
+	84,  // 77: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
+	7,   // 78: weir.v1.Copies.fence:type_name -> weir.v1.Fence
+	7,   // 79: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
+	7,   // 80: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
+	84,  // 81: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
+	108, // 82: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
+	3,   // 83: weir.v1.Fault.role:type_name -> weir.v1.Role
+	84,  // 84: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
+	6,   // 85: weir.v1.Event.kind:type_name -> weir.v1.EventKind
+	9,   // 86: weir.v1.Event.exit:type_name -> weir.v1.Exit
+	7,   // 87: weir.v1.Event.fence:type_name -> weir.v1.Fence
+	34,  // 88: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
+	36,  // 89: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
+	109, // 90: weir.v1.CodeFolder.origin:type_name -> weir.v1.CodeOrigin
+	68,  // 91: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
+	34,  // 92: weir.v1.Run.files:type_name -> weir.v1.InputFile
+	0,   // 93: weir.v1.Run.state:type_name -> weir.v1.RunState
+	13,  // 94: weir.v1.Run.steps:type_name -> weir.v1.Step
+	11,  // 95: weir.v1.Run.failure:type_name -> weir.v1.Failure
+	33,  // 96: weir.v1.Run.events:type_name -> weir.v1.Event
+	84,  // 97: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
+	84,  // 98: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
+	84,  // 99: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
+	69,  // 100: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
+	70,  // 101: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
+	71,  // 102: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
+	72,  // 103: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
+	73,  // 104: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
+	43,  // 105: weir.v1.Run.names:type_name -> weir.v1.NameUse
+	84,  // 106: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
+	110, // 107: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
+	84,  // 108: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
+	36,  // 109: weir.v1.Run.file_list:type_name -> weir.v1.Content
+	37,  // 110: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
+	111, // 111: weir.v1.Run.notify:type_name -> weir.v1.Subscription
+	112, // 112: weir.v1.Run.logged:type_name -> weir.v1.Logged
+	4,   // 113: weir.v1.Run.priority:type_name -> weir.v1.Priority
+	113, // 114: weir.v1.Run.job:type_name -> weir.v1.JobControl
+	39,  // 115: weir.v1.Run.fork:type_name -> weir.v1.Fork
+	114, // 116: weir.v1.Run.excluded_gpus:type_name -> weir.v1.ExcludedGpu
+	74,  // 117: weir.v1.Run.earlier_outputs:type_name -> weir.v1.Run.EarlierOutputsEntry
+	115, // 118: weir.v1.Run.turns:type_name -> weir.v1.Turn
+	75,  // 119: weir.v1.Run.continuations:type_name -> weir.v1.Run.ContinuationsEntry
+	31,  // 120: weir.v1.Fork.checkpoint:type_name -> weir.v1.Checkpoint
+	31,  // 121: weir.v1.Fork.best:type_name -> weir.v1.Checkpoint
+	42,  // 122: weir.v1.Fork.record:type_name -> weir.v1.ParentRecord
+	40,  // 123: weir.v1.Fork.earlier_code:type_name -> weir.v1.CodeSpan
+	41,  // 124: weir.v1.ParentRecord.revision:type_name -> weir.v1.Revision
+	43,  // 125: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
+	84,  // 126: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
+	44,  // 127: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
+	76,  // 128: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
+	7,   // 129: weir.v1.Progress.fence:type_name -> weir.v1.Fence
+	90,  // 130: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
+	84,  // 131: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
+	44,  // 132: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
+	77,  // 133: weir.v1.ModelVersion.displaced:type_name -> weir.v1.ModelVersion.DisplacedEntry
+	116, // 134: weir.v1.ModelVersion.rejections:type_name -> weir.v1.VersionRejection
+	10,  // 135: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
+	84,  // 136: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
+	84,  // 137: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
+	8,   // 138: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
+	52,  // 139: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
+	117, // 140: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
+	118, // 141: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
+	51,  // 142: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
+	50,  // 143: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
+	119, // 144: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
+	87,  // 145: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	49,  // 146: weir.v1.Deployment.losses:type_name -> weir.v1.ProcessLoss
+	84,  // 147: weir.v1.Deployment.moved_at:type_name -> google.protobuf.Timestamp
+	84,  // 148: weir.v1.ProcessLoss.time:type_name -> google.protobuf.Timestamp
+	9,   // 149: weir.v1.ProcessLoss.exit:type_name -> weir.v1.Exit
+	120, // 150: weir.v1.ProcessLoss.runtime:type_name -> weir.v1.RuntimeExit
+	121, // 151: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	122, // 152: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
+	111, // 153: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
+	123, // 154: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
+	124, // 155: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
+	84,  // 156: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	118, // 157: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	8,   // 158: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	84,  // 159: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	87,  // 160: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	8,   // 161: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	8,   // 162: weir.v1.Node.used:type_name -> weir.v1.Resources
+	84,  // 163: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	84,  // 164: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	84,  // 165: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	84,  // 166: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	78,  // 167: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	79,  // 168: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	8,   // 169: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	54,  // 170: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
+	84,  // 171: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
+	125, // 172: weir.v1.Node.withheld_gpus:type_name -> weir.v1.WithheldGpu
+	84,  // 173: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
+	54,  // 174: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
+	125, // 175: weir.v1.NodeHealth.failed_gpus:type_name -> weir.v1.WithheldGpu
+	38,  // 176: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	31,  // 177: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	57,  // 178: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	126, // 179: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
+	0,   // 180: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	84,  // 181: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	84,  // 182: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	84,  // 183: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	80,  // 184: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	81,  // 185: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	82,  // 186: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	110, // 187: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
+	1,   // 188: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
+	43,  // 189: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
+	127, // 190: weir.v1.Step.MetricSummariesEntry.value:type_name -> weir.v1.MetricSummary
+	128, // 191: weir.v1.Run.ContinuationsEntry.value:type_name -> weir.v1.Continuation
+	192, // [192:192] is the sub-list for method output_type
+	192, // [192:192] is the sub-list for method input_type
+	192, // [192:192] is the sub-list for extension type_name
+	192, // [192:192] is the sub-list for extension extendee
+	0,   // [0:192] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }
@@ -8893,6 +9078,7 @@ func file_weir_v1_run_proto_init() {
 		return
 	}
 	file_weir_v1_approval_proto_init()
+	file_weir_v1_chain_proto_init()
 	file_weir_v1_code_proto_init()
 	file_weir_v1_gangs_proto_init()
 	file_weir_v1_gpus_proto_init()
@@ -8926,7 +9112,7 @@ func file_weir_v1_run_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_run_proto_rawDesc), len(file_weir_v1_run_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   74,
+			NumMessages:   76,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

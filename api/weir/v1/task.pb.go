@@ -1084,7 +1084,9 @@ type TaskSpec struct {
 	// See Task.hosting.
 	Hosting *Hosting `protobuf:"bytes,2500,opt,name=hosting,proto3" json:"hosting,omitempty"`
 	// The process may compute on CPUs that no task has reserved; see TaskGroup.cpu_grows.
-	CpuGrows      bool `protobuf:"varint,2501,opt,name=cpu_grows,json=cpuGrows,proto3" json:"cpu_grows,omitempty"`
+	CpuGrows bool `protobuf:"varint,2501,opt,name=cpu_grows,json=cpuGrows,proto3" json:"cpu_grows,omitempty"`
+	// Set for the workers of a warm start. Since log format 12.
+	Precedents    *Precedents `protobuf:"bytes,3000,opt,name=precedents,proto3" json:"precedents,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1488,6 +1490,13 @@ func (x *TaskSpec) GetCpuGrows() bool {
 		return x.CpuGrows
 	}
 	return false
+}
+
+func (x *TaskSpec) GetPrecedents() *Precedents {
+	if x != nil {
+		return x.Precedents
+	}
+	return nil
 }
 
 // ReplayPlan specifies the records with which a training job compares the steps that it repeats. Since log format 9.
@@ -2629,8 +2638,10 @@ type TaskFailure struct {
 	Rejected bool `protobuf:"varint,370,opt,name=rejected,proto3" json:"rejected,omitempty"`
 	// See Exit.needed_memory_bytes.
 	NeededMemoryBytes uint64 `protobuf:"varint,660,opt,name=needed_memory_bytes,json=neededMemoryBytes,proto3" json:"needed_memory_bytes,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Set if the job must start again in another way. Since log format 12.
+	Revision      *JobRevision `protobuf:"bytes,3000,opt,name=revision,proto3" json:"revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TaskFailure) Reset() {
@@ -2703,6 +2714,13 @@ func (x *TaskFailure) GetNeededMemoryBytes() uint64 {
 		return x.NeededMemoryBytes
 	}
 	return 0
+}
+
+func (x *TaskFailure) GetRevision() *JobRevision {
+	if x != nil {
+		return x.Revision
+	}
+	return nil
 }
 
 // Obstacle reports why a task is blocked; an empty reason means that it is unblocked. Only leaders that advertise it in
@@ -3230,7 +3248,7 @@ var File_weir_v1_task_proto protoreflect.FileDescriptor
 
 const file_weir_v1_task_proto_rawDesc = "" +
 	"\n" +
-	"\x12weir/v1/task.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x12weir/v1/code.proto\x1a\x14weir/v1/engine.proto\x1a\x12weir/v1/jobs.proto\x1a\x16weir/v1/jobsteps.proto\x1a\x12weir/v1/join.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/late.proto\x1a\x15weir/v1/preempt.proto\x1a\x14weir/v1/timing.proto\x1a\x11weir/v1/run.proto\x1a\x13weir/v1/scope.proto\x1a\x14weir/v1/scores.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x14weir/v1/stream.proto\x1a\x13weir/v1/usage.proto\"\xa0\x05\n" +
+	"\x12weir/v1/task.proto\x12\aweir.v1\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x13weir/v1/chain.proto\x1a\x12weir/v1/code.proto\x1a\x14weir/v1/engine.proto\x1a\x12weir/v1/jobs.proto\x1a\x16weir/v1/jobsteps.proto\x1a\x12weir/v1/join.proto\x1a\x13weir/v1/gangs.proto\x1a\x12weir/v1/late.proto\x1a\x15weir/v1/preempt.proto\x1a\x14weir/v1/timing.proto\x1a\x11weir/v1/run.proto\x1a\x13weir/v1/scope.proto\x1a\x14weir/v1/scores.proto\x1a\x15weir/v1/secrets.proto\x1a\x15weir/v1/serving.proto\x1a\x16weir/v1/software.proto\x1a\x13weir/v1/stall.proto\x1a\x14weir/v1/stream.proto\x1a\x13weir/v1/usage.proto\"\xa0\x05\n" +
 	"\n" +
 	"NodeReport\x12*\n" +
 	"\x05hello\x18\x01 \x01(\v2\x12.weir.v1.NodeHelloH\x00R\x05hello\x12-\n" +
@@ -3313,7 +3331,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\rwithheld_gpus\x18\xce\x0e \x03(\tR\fwithheldGpus\"U\n" +
 	"\bTaskSize\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x120\n" +
-	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\xc0\x10\n" +
+	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\xf6\x10\n" +
 	"\bTaskSpec\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12!\n" +
 	"\x04role\x18\x02 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x1a\n" +
@@ -3375,7 +3393,10 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x10reports_warnings\x18\x9f\n" +
 	" \x01(\bR\x0freportsWarnings\x12+\n" +
 	"\ahosting\x18\xc4\x13 \x01(\v2\x10.weir.v1.HostingR\ahosting\x12\x1c\n" +
-	"\tcpu_grows\x18\xc5\x13 \x01(\bR\bcpuGrows\x1a>\n" +
+	"\tcpu_grows\x18\xc5\x13 \x01(\bR\bcpuGrows\x124\n" +
+	"\n" +
+	"precedents\x18\xb8\x17 \x01(\v2\x13.weir.v1.PrecedentsR\n" +
+	"precedents\x1a>\n" +
 	"\x10EnvironmentEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf3\x01\n" +
@@ -3471,14 +3492,15 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x12ownership_recorded\x18\xc2\x03 \x01(\bR\x11ownershipRecorded\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xec\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9f\x02\n" +
 	"\vTaskFailure\x12\x18\n" +
 	"\amessage\x18\x01 \x01(\tR\amessage\x12\x1c\n" +
 	"\tpermanent\x18\x02 \x01(\bR\tpermanent\x12\"\n" +
 	"\tpartition\x18\xa1\x01 \x01(\rH\x00R\tpartition\x88\x01\x01\x12%\n" +
 	"\x05fence\x18\xa2\x01 \x01(\v2\x0e.weir.v1.FenceR\x05fence\x12\x1b\n" +
 	"\brejected\x18\xf2\x02 \x01(\bR\brejected\x12/\n" +
-	"\x13needed_memory_bytes\x18\x94\x05 \x01(\x04R\x11neededMemoryBytesB\f\n" +
+	"\x13needed_memory_bytes\x18\x94\x05 \x01(\x04R\x11neededMemoryBytes\x121\n" +
+	"\brevision\x18\xb8\x17 \x01(\v2\x14.weir.v1.JobRevisionR\brevisionB\f\n" +
 	"\n" +
 	"_partition\"\"\n" +
 	"\bObstacle\x12\x16\n" +
@@ -3607,25 +3629,27 @@ var file_weir_v1_task_proto_goTypes = []any{
 	(*SoftwareCheck)(nil),         // 63: weir.v1.SoftwareCheck
 	(*StallCheck)(nil),            // 64: weir.v1.StallCheck
 	(*Hosting)(nil),               // 65: weir.v1.Hosting
-	(*ParentRecord)(nil),          // 66: weir.v1.ParentRecord
-	(*StartOver)(nil),             // 67: weir.v1.StartOver
-	(*StreamAppend)(nil),          // 68: weir.v1.StreamAppend
-	(*TimingReport)(nil),          // 69: weir.v1.TimingReport
-	(*Footprint)(nil),             // 70: weir.v1.Footprint
-	(*SpikeReport)(nil),           // 71: weir.v1.SpikeReport
-	(*ReplayReport)(nil),          // 72: weir.v1.ReplayReport
-	(*WarningReport)(nil),         // 73: weir.v1.WarningReport
-	(*Fence)(nil),                 // 74: weir.v1.Fence
-	(*SegmentLosses)(nil),         // 75: weir.v1.SegmentLosses
-	(*HeldStatus)(nil),            // 76: weir.v1.HeldStatus
-	(*RuntimeExit)(nil),           // 77: weir.v1.RuntimeExit
-	(*Assignment)(nil),            // 78: weir.v1.Assignment
-	(*Deployment)(nil),            // 79: weir.v1.Deployment
-	(*HeldModels)(nil),            // 80: weir.v1.HeldModels
-	(*Yield)(nil),                 // 81: weir.v1.Yield
-	(*Stream)(nil),                // 82: weir.v1.Stream
-	(*SourceFiles)(nil),           // 83: weir.v1.SourceFiles
-	(*MetricSummary)(nil),         // 84: weir.v1.MetricSummary
+	(*Precedents)(nil),            // 66: weir.v1.Precedents
+	(*ParentRecord)(nil),          // 67: weir.v1.ParentRecord
+	(*StartOver)(nil),             // 68: weir.v1.StartOver
+	(*StreamAppend)(nil),          // 69: weir.v1.StreamAppend
+	(*TimingReport)(nil),          // 70: weir.v1.TimingReport
+	(*Footprint)(nil),             // 71: weir.v1.Footprint
+	(*SpikeReport)(nil),           // 72: weir.v1.SpikeReport
+	(*ReplayReport)(nil),          // 73: weir.v1.ReplayReport
+	(*WarningReport)(nil),         // 74: weir.v1.WarningReport
+	(*Fence)(nil),                 // 75: weir.v1.Fence
+	(*SegmentLosses)(nil),         // 76: weir.v1.SegmentLosses
+	(*JobRevision)(nil),           // 77: weir.v1.JobRevision
+	(*HeldStatus)(nil),            // 78: weir.v1.HeldStatus
+	(*RuntimeExit)(nil),           // 79: weir.v1.RuntimeExit
+	(*Assignment)(nil),            // 80: weir.v1.Assignment
+	(*Deployment)(nil),            // 81: weir.v1.Deployment
+	(*HeldModels)(nil),            // 82: weir.v1.HeldModels
+	(*Yield)(nil),                 // 83: weir.v1.Yield
+	(*Stream)(nil),                // 84: weir.v1.Stream
+	(*SourceFiles)(nil),           // 85: weir.v1.SourceFiles
+	(*MetricSummary)(nil),         // 86: weir.v1.MetricSummary
 }
 var file_weir_v1_task_proto_depIdxs = []int32{
 	3,  // 0: weir.v1.NodeReport.hello:type_name -> weir.v1.NodeHello
@@ -3683,54 +3707,56 @@ var file_weir_v1_task_proto_depIdxs = []int32{
 	42, // 52: weir.v1.TaskSpec.inherited_best:type_name -> weir.v1.Checkpoint
 	10, // 53: weir.v1.TaskSpec.replay:type_name -> weir.v1.ReplayPlan
 	65, // 54: weir.v1.TaskSpec.hosting:type_name -> weir.v1.Hosting
-	66, // 55: weir.v1.ReplayPlan.parent:type_name -> weir.v1.ParentRecord
-	67, // 56: weir.v1.ReplayPlan.start_over:type_name -> weir.v1.StartOver
-	57, // 57: weir.v1.TaskFolder.code:type_name -> weir.v1.Content
-	15, // 58: weir.v1.TaskReport.hello:type_name -> weir.v1.TaskHello
-	48, // 59: weir.v1.TaskReport.progress:type_name -> weir.v1.Progress
-	16, // 60: weir.v1.TaskReport.part:type_name -> weir.v1.CheckpointPart
-	18, // 61: weir.v1.TaskReport.digest:type_name -> weir.v1.CheckpointDigest
-	19, // 62: weir.v1.TaskReport.outputs:type_name -> weir.v1.TaskOutputs
-	20, // 63: weir.v1.TaskReport.failure:type_name -> weir.v1.TaskFailure
-	22, // 64: weir.v1.TaskReport.accusation:type_name -> weir.v1.Accusation
-	23, // 65: weir.v1.TaskReport.serving:type_name -> weir.v1.ServingStatus
-	17, // 66: weir.v1.TaskReport.damage:type_name -> weir.v1.CheckpointDamage
-	21, // 67: weir.v1.TaskReport.obstacle:type_name -> weir.v1.Obstacle
-	14, // 68: weir.v1.TaskReport.copy:type_name -> weir.v1.CopyReport
-	68, // 69: weir.v1.TaskReport.append_segments:type_name -> weir.v1.StreamAppend
-	69, // 70: weir.v1.TaskReport.timing:type_name -> weir.v1.TimingReport
-	70, // 71: weir.v1.TaskReport.footprint:type_name -> weir.v1.Footprint
-	71, // 72: weir.v1.TaskReport.spikes:type_name -> weir.v1.SpikeReport
-	72, // 73: weir.v1.TaskReport.replay:type_name -> weir.v1.ReplayReport
-	73, // 74: weir.v1.TaskReport.warnings:type_name -> weir.v1.WarningReport
-	74, // 75: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
-	75, // 76: weir.v1.CheckpointDigest.losses:type_name -> weir.v1.SegmentLosses
-	30, // 77: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
-	74, // 78: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
-	74, // 79: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
-	76, // 80: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
-	77, // 81: weir.v1.ServingStatus.runtime_exits:type_name -> weir.v1.RuntimeExit
-	9,  // 82: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
-	78, // 83: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
-	42, // 84: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
-	79, // 85: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
-	25, // 86: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
-	80, // 87: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
-	81, // 88: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
-	82, // 89: weir.v1.TaskOrder.stream:type_name -> weir.v1.Stream
-	83, // 90: weir.v1.TaskOrder.source_files:type_name -> weir.v1.SourceFiles
-	84, // 91: weir.v1.TaskStatus.MetricSummariesEntry.value:type_name -> weir.v1.MetricSummary
-	0,  // 92: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
-	13, // 93: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
-	12, // 94: weir.v1.TaskService.GetScope:input_type -> weir.v1.GetScopeRequest
-	7,  // 95: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
-	24, // 96: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
-	59, // 97: weir.v1.TaskService.GetScope:output_type -> weir.v1.TaskScope
-	95, // [95:98] is the sub-list for method output_type
-	92, // [92:95] is the sub-list for method input_type
-	92, // [92:92] is the sub-list for extension type_name
-	92, // [92:92] is the sub-list for extension extendee
-	0,  // [0:92] is the sub-list for field type_name
+	66, // 55: weir.v1.TaskSpec.precedents:type_name -> weir.v1.Precedents
+	67, // 56: weir.v1.ReplayPlan.parent:type_name -> weir.v1.ParentRecord
+	68, // 57: weir.v1.ReplayPlan.start_over:type_name -> weir.v1.StartOver
+	57, // 58: weir.v1.TaskFolder.code:type_name -> weir.v1.Content
+	15, // 59: weir.v1.TaskReport.hello:type_name -> weir.v1.TaskHello
+	48, // 60: weir.v1.TaskReport.progress:type_name -> weir.v1.Progress
+	16, // 61: weir.v1.TaskReport.part:type_name -> weir.v1.CheckpointPart
+	18, // 62: weir.v1.TaskReport.digest:type_name -> weir.v1.CheckpointDigest
+	19, // 63: weir.v1.TaskReport.outputs:type_name -> weir.v1.TaskOutputs
+	20, // 64: weir.v1.TaskReport.failure:type_name -> weir.v1.TaskFailure
+	22, // 65: weir.v1.TaskReport.accusation:type_name -> weir.v1.Accusation
+	23, // 66: weir.v1.TaskReport.serving:type_name -> weir.v1.ServingStatus
+	17, // 67: weir.v1.TaskReport.damage:type_name -> weir.v1.CheckpointDamage
+	21, // 68: weir.v1.TaskReport.obstacle:type_name -> weir.v1.Obstacle
+	14, // 69: weir.v1.TaskReport.copy:type_name -> weir.v1.CopyReport
+	69, // 70: weir.v1.TaskReport.append_segments:type_name -> weir.v1.StreamAppend
+	70, // 71: weir.v1.TaskReport.timing:type_name -> weir.v1.TimingReport
+	71, // 72: weir.v1.TaskReport.footprint:type_name -> weir.v1.Footprint
+	72, // 73: weir.v1.TaskReport.spikes:type_name -> weir.v1.SpikeReport
+	73, // 74: weir.v1.TaskReport.replay:type_name -> weir.v1.ReplayReport
+	74, // 75: weir.v1.TaskReport.warnings:type_name -> weir.v1.WarningReport
+	75, // 76: weir.v1.CopyReport.fence:type_name -> weir.v1.Fence
+	76, // 77: weir.v1.CheckpointDigest.losses:type_name -> weir.v1.SegmentLosses
+	30, // 78: weir.v1.TaskOutputs.outputs:type_name -> weir.v1.TaskOutputs.OutputsEntry
+	75, // 79: weir.v1.TaskFailure.fence:type_name -> weir.v1.Fence
+	77, // 80: weir.v1.TaskFailure.revision:type_name -> weir.v1.JobRevision
+	75, // 81: weir.v1.Accusation.fence:type_name -> weir.v1.Fence
+	78, // 82: weir.v1.ServingStatus.models:type_name -> weir.v1.HeldStatus
+	79, // 83: weir.v1.ServingStatus.runtime_exits:type_name -> weir.v1.RuntimeExit
+	9,  // 84: weir.v1.TaskOrder.spec:type_name -> weir.v1.TaskSpec
+	80, // 85: weir.v1.TaskOrder.assignment:type_name -> weir.v1.Assignment
+	42, // 86: weir.v1.TaskOrder.checkpoint:type_name -> weir.v1.Checkpoint
+	81, // 87: weir.v1.TaskOrder.deployment:type_name -> weir.v1.Deployment
+	25, // 88: weir.v1.TaskOrder.stop:type_name -> weir.v1.StopTask
+	82, // 89: weir.v1.TaskOrder.held:type_name -> weir.v1.HeldModels
+	83, // 90: weir.v1.TaskOrder.yield:type_name -> weir.v1.Yield
+	84, // 91: weir.v1.TaskOrder.stream:type_name -> weir.v1.Stream
+	85, // 92: weir.v1.TaskOrder.source_files:type_name -> weir.v1.SourceFiles
+	86, // 93: weir.v1.TaskStatus.MetricSummariesEntry.value:type_name -> weir.v1.MetricSummary
+	0,  // 94: weir.v1.NodeService.Connect:input_type -> weir.v1.NodeReport
+	13, // 95: weir.v1.TaskService.Join:input_type -> weir.v1.TaskReport
+	12, // 96: weir.v1.TaskService.GetScope:input_type -> weir.v1.GetScopeRequest
+	7,  // 97: weir.v1.NodeService.Connect:output_type -> weir.v1.NodeOrder
+	24, // 98: weir.v1.TaskService.Join:output_type -> weir.v1.TaskOrder
+	59, // 99: weir.v1.TaskService.GetScope:output_type -> weir.v1.TaskScope
+	97, // [97:100] is the sub-list for method output_type
+	94, // [94:97] is the sub-list for method input_type
+	94, // [94:94] is the sub-list for extension type_name
+	94, // [94:94] is the sub-list for extension extendee
+	0,  // [0:94] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_task_proto_init() }
@@ -3738,6 +3764,7 @@ func file_weir_v1_task_proto_init() {
 	if File_weir_v1_task_proto != nil {
 		return
 	}
+	file_weir_v1_chain_proto_init()
 	file_weir_v1_code_proto_init()
 	file_weir_v1_engine_proto_init()
 	file_weir_v1_jobs_proto_init()

@@ -112,7 +112,7 @@ func (s *Sources) Thin(ctx context.Context, store blob.Store, run string, versio
 func (s *Sources) thinCheckpoints(ctx context.Context, store blob.Store, run string, versions []*weirv1.ModelVersion) error {
 	keep := make(map[string][]string) // manifests by directory
 	for _, version := range versions {
-		manifest, err := s.manifestOf(ctx, store, sourceKey{version.Prefix, version.Version})
+		manifest, err := s.manifestOf(ctx, store, version)
 		if err != nil {
 			return err
 		}

@@ -24,9 +24,9 @@ const (
 	parallelSources = 8
 )
 
-// Sources finds the checkpoints from which model versions were exported, which warm starts read. Only a model's
-// description records the checkpoint: the exporting run may have reused another run's training step, or found identical
-// files already stored. The zero value is ready for concurrent use.
+// Sources finds the checkpoints from which model versions were exported, which warm starts read. The exporting run
+// may have reused another run's training step. A version from before log format 12 has its checkpoint only in its
+// description. The zero value is ready for concurrent use.
 type Sources struct {
 	manifests memo.Map[sourceKey, string]
 }
@@ -45,7 +45,7 @@ func (s *Sources) ByRun(ctx context.Context, store blob.Store, versions []*weirv
 	for i, version := range versions {
 		if version.Runtime == "" { // Otherwise it was imported.
 			group.Go(func() error {
-				manifest, err := s.manifestOf(ctx, store, sourceKey{version.Prefix, version.Version})
+				manifest, err := s.manifestOf(ctx, store, version)
 				ids[i] = runOfManifest(manifest)
 				return err
 			})
@@ -84,7 +84,11 @@ func runOfManifest(manifest string) string {
 }
 
 // manifestOf returns the key of the checkpoint of a version, or "".
-func (s *Sources) manifestOf(ctx context.Context, store blob.Store, key sourceKey) (string, error) {
+func (s *Sources) manifestOf(ctx context.Context, store blob.Store, version *weirv1.ModelVersion) (string, error) {
+	if version.Checkpoint != "" {
+		return version.Checkpoint, nil
+	}
+	key := sourceKey{version.Prefix, version.Version}
 	if manifest, known := s.manifests.Get(key); known {
 		return manifest, nil
 	}

@@ -70,9 +70,10 @@ func (r Resolver) Resolve(ctx context.Context, task stateview.Task) (*weirv1.Tas
 	}
 	g := scopeBuilder{r, granted, run}
 	if workflow.TraitsOf(task.Spec.GetOperator()).Exports {
-		if err := g.allowExport(ctx, settings["name"], settings["model"]); err != nil {
-			return nil, err
-		}
+		g.allowExport(settings["name"])
+	}
+	if task.Spec.GetPrecedents() != nil {
+		g.allowChain(settings["from"])
 	}
 	operator := workflow.OperatorNamed(task.Spec.GetOperator())
 	if operator == nil {
@@ -119,30 +120,24 @@ func (g scopeBuilder) allowParent(ctx context.Context, task stateview.Task) erro
 	return err
 }
 
-// allowExport lets a task write the directory of a model whose name is free or belongs to its team. It may also read the
-// versions with the digest of the exported model, to see whether their checkpoints still exist.
-func (g scopeBuilder) allowExport(ctx context.Context, setting, value json.RawMessage) error {
-	var name, owner string
+// allowExport lets a task write the directory of a model whose name is free or belongs to its team.
+func (g scopeBuilder) allowExport(setting json.RawMessage) {
+	var name string
 	if json.Unmarshal(setting, &name) != nil || name == "" {
-		return nil
+		return
 	}
-	var versions []*weirv1.ModelVersion
-	g.View(func(m *state.Machine) {
-		owner, versions = m.Owner(access.Object{Kind: access.KindModel, Name: name}, nil).Team, slices.Clone(m.ModelVersions(name))
-	})
-	if owner != "" && owner != g.scope.Team {
-		return nil
+	if owner := g.ownerOfModel(name); owner == "" || owner == g.scope.Team {
+		g.scope.Writable = append(g.scope.Writable, models+name+"/")
 	}
-	g.scope.Writable = append(g.scope.Writable, models+name+"/")
-	ref, err := g.decodeModel(ctx, value)
-	seen := make(map[string]bool)
-	for _, version := range versions {
-		if err == nil && version.Digest == ref.Digest && !seen[version.Prefix] {
-			seen[version.Prefix] = true
-			err = g.allowVersion(ctx, version.Prefix)
-		}
+}
+
+// allowChain lets the workers of a warm start read the other versions of its base model, if that belongs to their team.
+func (g scopeBuilder) allowChain(from json.RawMessage) {
+	var base reference
+	_ = json.Unmarshal(from, &base) // A value that is not a model grants no access.
+	if name := access.ModelOfPrefix(base.Prefix); name != "" && g.ownerOfModel(name) == g.scope.Team {
+		g.scope.Readable = append(g.scope.Readable, models+name+"/")
 	}
-	return err
 }
 
 // reference is the part of a model value, or of a model's description, that points into the store.
@@ -198,7 +193,7 @@ func (g scopeBuilder) allowModel(ctx context.Context, value json.RawMessage) err
 	return g.allowVersion(ctx, ref.Prefix)
 }
 
-// allowBaseRecords lets a task read the fingerprints of the registered model that a warm start has continued, if that
+// allowBaseRecords lets a task read the fingerprints and the ledger of the registered model that a warm start has continued, if that
 // model belongs to the task's team.
 func (g scopeBuilder) allowBaseRecords(ctx context.Context, ref reference) (err error) {
 	for i := 0; i < maxWarmStarts && ref.Base != nil; i++ {
@@ -206,17 +201,19 @@ func (g scopeBuilder) allowBaseRecords(ctx context.Context, ref reference) (err 
 			return err
 		}
 		if blob.CheckKey(ref.Prefix) == nil && g.ownerOfVersion(ref.Prefix) == g.scope.Team {
-			g.scope.Readable = append(g.scope.Readable, ref.Prefix+private.Fingerprints)
+			g.scope.Readable = append(g.scope.Readable, ref.Prefix+private.Fingerprints, ref.Prefix+private.Ledger)
 		}
 	}
 	return nil
 }
 
 // ownerOfVersion returns the team of the model that an exported version belongs to, or "".
-func (g scopeBuilder) ownerOfVersion(prefix string) (team string) {
-	g.View(func(m *state.Machine) {
-		team = m.Owner(access.Object{Kind: access.KindModel, Name: access.ModelOfPrefix(prefix)}, nil).Team
-	})
+func (g scopeBuilder) ownerOfVersion(prefix string) string {
+	return g.ownerOfModel(access.ModelOfPrefix(prefix))
+}
+
+func (g scopeBuilder) ownerOfModel(name string) (team string) {
+	g.View(func(m *state.Machine) { team = m.Owner(access.Object{Kind: access.KindModel, Name: name}, nil).Team })
 	return team
 }
 
@@ -250,7 +247,20 @@ func (g scopeBuilder) allowVersion(ctx context.Context, prefix string) error {
 		}
 		g.scope.Shared = append(g.scope.Shared, shared)
 	}
-	return g.allowCheckpoint(ctx, source.Checkpoint, g.scope.Team, owner)
+	manifests := []string{source.Checkpoint}
+	g.View(func(m *state.Machine) {
+		for _, version := range m.ModelVersions(access.ModelOfPrefix(prefix)) {
+			if version.Prefix == prefix && !slices.Contains(manifests, version.Checkpoint) {
+				manifests = append(manifests, version.Checkpoint)
+			}
+		}
+	})
+	for _, manifest := range manifests {
+		if err := g.allowCheckpoint(ctx, manifest, g.scope.Team, owner); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // allowCheckpoint lets a task read a checkpoint if its run belongs to one of the teams.

@@ -40,6 +40,13 @@ type File struct {
 	Digest string `json:"object"`
 }
 
+// Appendix is a File whose content is added to a dataset.
+type Appendix struct {
+	File
+	// Partitions are the key=value directories in which the dataset's earlier files are dropped.
+	Partitions []string `json:"partitions,omitempty"`
+}
+
 // packedRef is a reference to a JSON value stored as an object.
 type packedRef struct {
 	Digest string `json:"$object"`

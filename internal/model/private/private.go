@@ -12,10 +12,14 @@ const (
 	Verification = ".records.json"
 	// Fingerprints identifies the training records of a model; see package seen.
 	Fingerprints = ".seen"
+	// Ledger lists the partitions and jobs from which a model has learned; see package learned.
+	Ledger = ".learned.json"
 )
 
 // Keys returns the keys of the objects that a version may have.
-func Keys(prefix string) []string { return []string{prefix + Verification, prefix + Fingerprints} }
+func Keys(prefix string) []string {
+	return []string{prefix + Verification, prefix + Fingerprints, prefix + Ledger}
+}
 
 // ModelOf returns the prefix of the version that an object belongs to.
 func ModelOf(key string) (prefix string, ok bool) {

@@ -29,6 +29,11 @@ func (f Facts) waits() []*weirv1.Wait {
 				continue
 			}
 			wait.Since = nil // It has run since it was queued.
+		case weirv1.StepState_STEP_STATE_WAITING:
+			if !f.Run.AwaitsTurn || len(list) > 0 {
+				continue
+			}
+			wait.Since = f.Run.SubmittedAt
 		default:
 			continue
 		}

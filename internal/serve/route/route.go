@@ -46,7 +46,7 @@ func OwnerOf(pool string) (deployment string, dedicated bool) {
 	return strings.CutPrefix(pool, dedicatedPrefix)
 }
 
-// Latest is the alias of the newest version of a model.
+// Latest is the alias of the newest version of a model, unless the routing table lists it among the aliases.
 const Latest = "latest"
 
 // NotFound is the error for an unknown deployment, model or version.
@@ -208,11 +208,10 @@ func matches(v *weirv1.ServedVersion, version string) bool {
 
 // Version resolves a number, alias or digest among a model's versions. It returns nil if none matches.
 func Version(model *weirv1.ServedModel, version string) *weirv1.ServedVersion {
-	if version == Latest && len(model.GetVersions()) > 0 {
-		return model.Versions[len(model.Versions)-1]
-	}
 	if number, ok := model.GetAliases()[version]; ok {
 		version = strconv.FormatUint(number, 10)
+	} else if version == Latest && len(model.GetVersions()) > 0 {
+		return model.Versions[len(model.Versions)-1]
 	}
 	for _, known := range slices.Backward(model.GetVersions()) {
 		if matches(known, version) {

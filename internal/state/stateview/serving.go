@@ -10,6 +10,7 @@ import (
 	"github.com/weir-ml/weir/internal/serve/route"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/chain"
 	"github.com/weir-ml/weir/internal/state/deploy"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/serve/traffic"
@@ -195,6 +196,10 @@ func ServedModel(m *state.Machine, name string) *weirv1.ServedModel {
 	base := m.NameRecord(access.KindModel, name)
 	served := &weirv1.ServedModel{Name: name, Aliases: maps.Clone(base.GetAliases())}
 	served.Teams = append([]string{access.TeamName(base.GetTeam())}, base.GetSharedWith()...)
+	if latest := chain.Versions(versions).Latest(); latest != versions[len(versions)-1].Version {
+		served.Aliases = maps.Collect(maps.All(served.Aliases))
+		served.Aliases[route.Latest] = latest
+	}
 	for _, v := range versions[max(0, len(versions)-maxRoutedVersions):] {
 		served.Versions = append(served.Versions, servedVersion(v))
 	}

@@ -61,6 +61,9 @@ func TaskOf(m *state.Machine, taskID string) (Task, error) {
 		task.Spec.ReportsSpikes = proc.IsTraining(o.Step) && m.Has(rules.Spikes)
 		task.Spec.ReportsWarnings = proc.IsTraining(o.Step) && m.Has(rules.TaskWarnings)
 		task.Spec.Replay = replayPlan(o)
+		if o.ID.Role == weirv1.Role_ROLE_WORKER {
+			task.Spec.Precedents = m.Precedents(o.Run, o.Step)
+		}
 		if o.Run.Packs && o.Run.Parent != "" {
 			task.Spec.WholeOutputs = inlineOutputs(m, o.Run)
 		}

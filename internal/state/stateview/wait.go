@@ -113,6 +113,9 @@ func Explain(m *state.Machine, run *weirv1.Run, o WaitReasons) {
 			step.Reason = message
 			continue
 		}
+		if run.AwaitsTurn && !workflow.StepEnded(step.State) {
+			step.Reason = TurnReason(m, run)
+		}
 		if !proc.IsActive(step) {
 			continue
 		}

@@ -66,6 +66,21 @@ var frozenTables = []frozen{{
 		"checkpoint_history", "checkpoint_interval", "clip_norm", "code", "command", "copies", "environment", "files", "fork",
 		"instruction_set", "rebalance", "transfer_precision",
 	},
+}, {
+	since:         12,
+	resumes:       []string{"copies", "double_after", "rebalance", "servers", "workers"},
+	resumesPrefix: "checkpoint_",
+	mayResume:     []string{"epochs", "model_parallel", "non_finite", "optimizer", "patience", "stop_after"},
+	unsetInTrain: []string{
+		"accumulate", "again", "average_every", "catalog", "changed_data", "checkpoint_history", "checkpoint_interval", "clip_norm", "copies",
+		"data", "double_after", "embeddings", "environment", "fork", "from", "instruction_set", "learned", "negatives", "no_decay",
+		"optimizer_state", "patience", "rebalance", "refit", "score", "staleness", "stop_after", "transfer_precision", "validate_every", "validation",
+		"verify_versions",
+	},
+	unsetInLoop: []string{
+		"checkpoint_history", "checkpoint_interval", "clip_norm", "code", "command", "copies", "environment", "files", "fork",
+		"instruction_set", "rebalance", "transfer_precision",
+	},
 }}
 
 // frozenFor returns the table of a log format. Formats before the first table do not use Affecting.

@@ -168,6 +168,7 @@ var mistakes = []Rule{
 	{Stated("patience"), requires(Validation), "nothing else is scored", addValidation},
 	{Stated("score"), requires(Validation), "nothing else is scored", addValidation},
 	{Stated("optimizer_state"), requires(Stated("from")), "it applies only to a warm start", "set 'from' to the earlier model"},
+	{Stated("changed_data"), requires(Stated("from")), "it applies only to a warm start", "set 'from' to the earlier model"},
 	{Stated("again"), requires(Stated("from")), "it applies only to a warm start", "set 'from' to the earlier model"},
 	{Stated("negatives"), requires(Catalog), "they are drawn from its items", "name the item's column, as in 'catalog: {by: item}'"},
 	{Variables, requires(Module, Plugin, CustomLoop), "built-in models start no program", "remove it"},

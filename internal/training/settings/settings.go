@@ -105,6 +105,7 @@ var table = []Setting{
 	{"from", AllSteps, StartsOver, Copied},
 	{"optimizer_state", AllSteps, StartsOver, Copied},
 	{"again", AllSteps, StartsOver, Copied},
+	{"changed_data", AllSteps, StartsOver, Copied},
 	{"refit", AllSteps, StartsOver, Own},
 	{"fork", AllSteps, StartsOver, Translated},
 
@@ -140,8 +141,8 @@ var forkFields = map[string][]string{
 	"model_parallel": {"shards"},
 }
 
-// derived maps each setting that only the compiler writes to the setting whose row it shares.
-var derived = map[string]string{"checkpoint_every_written": "checkpoint_every"}
+// derived maps each setting that only the compiler or the coordinators write to the setting whose row it shares.
+var derived = map[string]string{"checkpoint_every_written": "checkpoint_every", "learned": "from"}
 
 // All returns the settings that a workflow can state.
 func All() []Setting { return slices.Clone(table) }

@@ -47,7 +47,7 @@ func decodeHistory(history []string, files []dataloader.File) seenRecords {
 		if err != nil {
 			records = wholeFile
 		}
-		l[digest] = records
+		l[digest] = max(l[digest], records)
 	}
 	all, seen := sha256.New(), 0
 	for i, f := range files {
@@ -61,6 +61,13 @@ func decodeHistory(history []string, files []dataloader.File) seenRecords {
 	}
 	return l
 }
+
+// Counts returns, by a file's digest, the number of its leading records that a list in the notation of model.History.Data
+// covers. That may exceed the file's length.
+func Counts(history []string) map[string]int { return decodeHistory(history, nil) }
+
+// Entries is the inverse of Counts.
+func Entries(counts map[string]int) []string { return seenRecords(counts).encode() }
 
 // add marks the records of a dataset as seen.
 func (l seenRecords) add(data dataloader.Dataset) {
@@ -107,7 +114,8 @@ func (w *Model) selectNew(config *workflow.TrainConfig) error {
 		w.History.Data = w.base.History.Data
 		return nil
 	}
-	l := decodeHistory(w.base.History.Data, data.Files)
+	w.learned = config.Learned.All()
+	l := decodeHistory(slices.Concat(w.base.History.Data, w.learned), data.Files)
 	skip, seen := make([]int, len(data.Files)), []string(nil)
 	for i, f := range data.Files {
 		skip[i] = min(l[digestOf(f)], f.Records)
@@ -213,7 +221,7 @@ func (w *Model) DataInFirstEpoch(data dataloader.Dataset) []string {
 	if data.Stream != nil || !data.Schema.Edition.Has(edition.UnfinishedFiles) {
 		return w.History.Data
 	}
-	seen := decodeHistory(w.base.History.Data, data.Files)
+	seen := decodeHistory(slices.Concat(w.base.History.Data, w.learned), data.Files)
 	for i, records := range data.Covered() {
 		digest := digestOf(data.Files[i])
 		_, isListed := seen[digest]

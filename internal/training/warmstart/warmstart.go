@@ -47,6 +47,8 @@ type Model struct {
 	updates    uint64
 	// chained is set if the job follows edition.ChainedJobs.
 	chained bool
+	// learned lists further files that count as learned; see workflow.TrainConfig.Learned.
+	learned []string
 }
 
 // Open loads the base model named in config, if any (see Exists), and modifies config so that the data is encoded with
@@ -122,7 +124,11 @@ func (w *Model) Origin() *model.Trained {
 	if !w.Exists() {
 		return nil
 	}
-	return &model.Trained{Prefix: w.exportDir, TrainingData: w.base.TrainingData, Base: w.base.Base}
+	origin := &model.Trained{Prefix: w.exportDir, TrainingData: w.base.TrainingData, Base: w.base.Base}
+	if w.exportDir == "" && w.base.Schema.Edition.Has(edition.LearnedRecords) { // They identify its job for a replay.
+		origin.Checkpoint, origin.Digest = w.base.Checkpoint, w.base.Digest
+	}
+	return origin
 }
 
 // Frozen returns the frozen tensors of the base model, which the new model must keep.
@@ -167,7 +173,7 @@ func (w *Model) resolve(ctx context.Context, value json.RawMessage) error {
 		return err
 	}
 	w.base = model.Trained{
-		Checkpoint: b.Checkpoint, Version: b.TrainingVersion, Digest: b.Digest, Decision: b.Decision,
+		Checkpoint: cmp.Or(exported.Source, b.Checkpoint), Version: b.TrainingVersion, Digest: b.Digest, Decision: b.Decision,
 		Spec: b.Spec, Schema: b.Schema, Parallel: b.Parallel, History: b.History,
 	}
 	return nil
@@ -190,11 +196,7 @@ func (w *Model) adaptConfig(config *workflow.TrainConfig) (err error) {
 			return err
 		}
 	}
-	continueSchema := config.Data.Schema.Continue
-	if w.chained && config.Model.Program != nil && w.base.Spec.Program != nil {
-		continueSchema = config.Data.Schema.ContinueProgram
-	}
-	if config.Data.Schema, w.Notes, err = continueSchema(w.base.Schema); err != nil {
+	if config.Data.Schema, w.Notes, err = ContinueSchema(config, w.base); err != nil {
 		return err
 	}
 	if w.base.Decision != nil {
@@ -219,6 +221,15 @@ func (w *Model) adaptConfig(config *workflow.TrainConfig) (err error) {
 		w.updates, w.History.Updates = prev.Updates, prev.Updates
 	}
 	return nil
+}
+
+// ContinueSchema returns the schema with which a warm start from base encodes its data, and warnings about the differences.
+func ContinueSchema(config *workflow.TrainConfig, base model.Trained) (next model.Schema, notes []string, err error) {
+	schema := config.Data.Schema
+	if schema.Edition.Has(edition.ChainedJobs) && config.Model.Program != nil && base.Spec.Program != nil {
+		return schema.ContinueProgram(base.Schema)
+	}
+	return schema.Continue(base.Schema)
 }
 
 // rejectSeenFiles returns an error if the base model was trained on any of the job's files.

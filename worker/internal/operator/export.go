@@ -98,7 +98,7 @@ func exportTrained(ctx context.Context, step Step, trained model.Trained, name s
 	var background sync.WaitGroup
 	defer background.Wait()
 	defer cancel()
-	fingerprints := sync.OnceValues(func() ([]byte, error) { return encodeTrainingRecords(ctx, step, trained) })
+	fingerprints := sync.OnceValues(func() (map[string][]byte, error) { return encodeTrainingRecords(ctx, step, trained) })
 	if b.RowReader != nil && rowdisk.Threads() > 1 { // The step has the memory to do both at once.
 		background.Go(func() { _, _ = fingerprints() }) // The call below returns the result.
 	}
@@ -128,16 +128,20 @@ func exportTrained(ctx context.Context, step Step, trained model.Trained, name s
 		}
 	}
 	if trained.Prefix != prefix {
-		content, err := fingerprints()
-		if content != nil {
-			err = step.Store.Put(ctx, prefix+private.Fingerprints, content)
-		}
+		objects, err := fingerprints()
 		if err != nil {
 			return nil, err
 		}
+		for suffix, content := range objects {
+			if err := step.Store.Put(ctx, prefix+suffix, content); err != nil {
+				return nil, err
+			}
+		}
 	}
 	step.Logger.Info("model exported", "model", name, "digest", trained.Digest)
-	outputs := map[string]any{"model": model.Exported{Name: name, Prefix: prefix, Digest: trained.Digest}}
+	outputs := map[string]any{"model": model.Exported{
+		Name: name, Prefix: prefix, Digest: trained.Digest, Source: trained.Checkpoint, Parent: exportedBase(trained),
+	}}
 	if trained.Refit != nil {
 		outputs["refit_of"] = trained.Refit.Of
 	}
@@ -267,7 +271,7 @@ func writeWeights(ctx context.Context, store blob.Store, key string, description
 
 // matchesDescription reports whether the file at key describes bundle b, ignoring the provenance of the parameters. It
 // repairs a damaged copy of description. If b has whole row files, they replace a difference, whose base may be lost. The
-// checkpoint of b replaces one that has been deleted, so that a warm start finds the optimizer state.
+// sharding must be equal, because it determines how a warm start reads the checkpoint that the registry names.
 func matchesDescription(ctx context.Context, store blob.Store, key string, b model.Bundle, description []byte) (bool, error) {
 	content, err := store.Get(ctx, key, model.MaxDescriptionBytes)
 	switch {
@@ -287,24 +291,16 @@ func matchesDescription(ctx context.Context, store blob.Store, key string, b mod
 	}
 	existing.Parameters, existing.Rows, existing.Network = b.Parameters, b.Rows, b.Network
 	same := existing
-	same.Checkpoint, same.TrainingVersion, same.Parallel = b.Checkpoint, b.TrainingVersion, b.Parallel
+	same.Checkpoint, same.TrainingVersion = b.Checkpoint, b.TrainingVersion
 	encoded, isStoredAlike, err := describeAsStored(same, &b)
 	if err != nil || !bytes.Equal(encoded, description) {
 		return false, err
 	}
-	if existing.Checkpoint != b.Checkpoint && isDeleted(ctx, store, existing.Checkpoint) {
-		existing = same
-	} else if isStoredAlike {
+	if isStoredAlike {
 		return true, nil
 	}
 	if encoded, _, err = describeAsStored(existing, &b); err != nil {
 		return false, err
 	}
 	return true, store.Put(ctx, key, encoded)
-}
-
-// isDeleted reports whether the checkpoint of an earlier export is known to be gone.
-func isDeleted(ctx context.Context, store blob.Store, manifest string) bool {
-	_, err := store.Get(ctx, manifest, 0)
-	return errors.Is(err, blob.ErrNotFound)
 }

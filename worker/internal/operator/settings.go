@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -135,7 +136,7 @@ func describeExported(ctx context.Context, step Step, t *model.Trained) error {
 	if err := json.Unmarshal(content, &bundle); err != nil {
 		return Permanent(fmt.Errorf("read %s: %w", t.Prefix, err))
 	}
-	t.Checkpoint = bundle.Checkpoint
+	t.Checkpoint = cmp.Or(t.Source, bundle.Checkpoint)
 	t.Version = bundle.TrainingVersion
 	t.Spec = bundle.Spec
 	t.Schema = bundle.Schema

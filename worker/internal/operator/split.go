@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/worker/internal/learned"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -25,7 +26,11 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 		return runFollow(ctx, step, config)
 	}
 	preparation := dataloader.Preparation{ReadOptions: config.Read, Header: config.Header, Verbatim: config.Text}
-	files, err := step.resolveRecords(ctx, config.Data, config.Label, preparation)
+	files, err := readListing(ctx, step.Store, config.Data)
+	isListed := files != nil
+	if err == nil && !isListed {
+		files, err = step.resolveRecords(ctx, config.Data, config.Label, preparation)
+	}
 	if err != nil {
 		return nil, DataError(err)
 	}
@@ -57,6 +62,7 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 	description := dataloader.Description{
 		Edition:          edition.Edition(step.Spec.GetEdition()),
 		Files:            files,
+		Ordered:          isListed,
 		Test:             testFiles,
 		Header:           config.Header,
 		Read:             config.Read,
@@ -149,14 +155,18 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 		}
 		step.Logger.Info("training set downsampled", "records", train.Records)
 	}
+	train.Partial = step.hasLedger(train) && learned.IsPartial(config.Data, files)
 	outputs := map[string]any{"train": train, "test": test, "records": all, "bad_records": bad, "merged_values": merged}
 	if parts.Validation != nil {
 		outputs["validation"] = parts.Validation
 	}
 	if config.All {
-		if outputs["all"], err = allRecords(ctx, step, description, config.Downsample); err != nil {
+		whole, err := allRecords(ctx, step, description, config.Downsample)
+		if err != nil {
 			return nil, DataError(fmt.Errorf("all: %w", err))
 		}
+		whole.Partial = train.Partial
+		outputs["all"] = whole
 	}
 	return outputs, nil
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/blob"
@@ -42,7 +43,10 @@ func trainingRecords(ctx context.Context, step Step, t model.Trained, schema mod
 		f.Split = ""
 		base, err := trainingRecords(ctx, step, *t.Base, schema)
 		if errors.As(err, new(unknownRecords)) {
-			step.Notes.Notef("compare and evaluate do not recognize the training records of the model that this one continues, because %v", err)
+			step.Notes.Notef("compare and evaluate recognize the training records of the model that this one continues only in this job's files, because %v", err)
+			if slices.ContainsFunc(data.Files, func(f dataloader.File) bool { return f.Skip > 0 }) {
+				data = data.Without(make([]int, len(data.Files)))
+			}
 		} else if err != nil {
 			return nil, err
 		} else {
@@ -90,8 +94,9 @@ func storedRecords(ctx context.Context, step Step, prefix string, schema model.S
 	return f, nil
 }
 
-// encodeTrainingRecords returns the file with the fingerprints of a model's training records, or nil if they are unknown.
-func encodeTrainingRecords(ctx context.Context, step Step, t model.Trained) ([]byte, error) {
+// encodeTrainingRecords returns the objects that describe a model's training records, by the suffixes of their keys. It
+// returns none if the records are unknown.
+func encodeTrainingRecords(ctx context.Context, step Step, t model.Trained) (map[string][]byte, error) {
 	if !step.tracksRecords(t) {
 		return nil, nil
 	}
@@ -102,5 +107,11 @@ func encodeTrainingRecords(ctx context.Context, step Step, t model.Trained) ([]b
 	} else if err != nil {
 		return nil, fmt.Errorf("record the training records: %w", err)
 	}
-	return f.Marshal(), nil
+	objects := map[string][]byte{private.Fingerprints: f.Marshal()}
+	if ledger, err := encodeLedger(ctx, step, t, f.Counters); err != nil {
+		return nil, fmt.Errorf("record the training records: %w", err)
+	} else if ledger != nil {
+		objects[private.Ledger] = ledger
+	}
+	return objects, nil
 }

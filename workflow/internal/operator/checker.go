@@ -41,6 +41,8 @@ type Checker struct {
 	Need edition.Need
 	// OnInput, if set, is called for each setting whose whole value is a reference to an input.
 	OnInput func(input string, t Type)
+	// OnName, if set, is called for each setting whose value is the name of a model.
+	OnName func(setting string, name Name)
 }
 
 // Location identifies the setting that is being checked: its path for messages, and the position of its key. early is

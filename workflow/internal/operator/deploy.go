@@ -66,6 +66,8 @@ type DeployConfig struct {
 	AwaitDecision bool `json:"await_decision,omitempty"`
 	// ChangeInputs allows a version whose signature differs from that of the current version.
 	ChangeInputs bool `json:"change_inputs,omitempty"`
+	// BelowBaseline allows a version that the run has evaluated as no better than a constant prediction.
+	BelowBaseline bool `json:"below_baseline,omitempty"`
 	// Keep lists the settings that keep the deployment's current values, see UnnamedSettings. The coordinators set it.
 	Keep []string `json:"keep,omitempty"`
 }
@@ -136,6 +138,7 @@ var _ = register(Operator{
 		deployNotifySetting,
 		Setting{Name: "follow", Since: edition.Rollouts, Early: true, Type: Type{Kind: Boolean}, Doc: "Redeploy with the same settings whenever the alias that 'model' references moves to another version. With digits@latest, every new version is deployed. If 'canary' is set, each new version goes through a canary rollout."},
 		Setting{Name: "await_decision", Since: edition.Rollouts, Type: Type{Kind: Boolean}, Doc: "Keep the step running until the candidate is promoted, and fail the step if the candidate is rolled back. By default, the step finishes when the rollout starts."},
+		Setting{Name: "below_baseline", Since: edition.LearnedRecords, Type: Type{Kind: Boolean}, Doc: "Allow a version that the evaluate steps of this run have found to be no better than a constant prediction. By default the step fails instead of replacing the current version with it."},
 		Setting{Name: "change_inputs", Since: edition.Rollouts, Type: Type{Kind: Boolean}, Doc: "Allow a version whose inputs or classes differ from those of the current version. By default the step fails in that case, because existing clients would get wrong predictions."},
 	),
 	Outputs: []Output{

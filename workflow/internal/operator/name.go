@@ -25,7 +25,7 @@ const WorkflowKind Kind = "workflow"
 // DeploymentKind is the kind with which Names is called for the labeled records of a deployment. The name has no version.
 const DeploymentKind Kind = "deployment"
 
-// Latest is the alias that always names the newest version.
+// Latest is the alias that names the newest version, apart from those that a backfill, a retry or a replay has held back.
 const Latest = "latest"
 
 const (
@@ -110,6 +110,9 @@ func (c *Checker) resolveName(t Type, n *syntax.Node, loc Location) (value any, 
 		return nil, false, false
 	}
 	c.Need.Add(edition.Names, loc.Value())
+	if c.OnName != nil && kind == Model {
+		c.OnName(loc.Path, name)
+	}
 	if c.Names == nil {
 		return text, true, true
 	}

@@ -96,6 +96,12 @@ type TrainConfig struct {
 	OptimizerState *bool `json:"optimizer_state,omitempty"`
 	// Again makes a warm start also train on data that the earlier model was trained on.
 	Again bool `json:"again,omitempty"`
+	// ChangedData chooses what a warm start does with records that differ from those that the model has learned. If it is
+	// empty, the job fails unless the data decides that.
+	ChangedData string `json:"changed_data,omitempty"`
+	// Learned lists records that the job treats as learned, although its base model does not list their files. The
+	// coordinators set it.
+	Learned *Learned `json:"learned,omitempty"`
 	// Refit is the model that this job repeats on more data, or nil.
 	Refit *model.Trained `json:"refit,omitempty"`
 	// Fork is nil unless the job was forked from another job with a change.

@@ -60,6 +60,7 @@ var (
 	TopicServing     = Topic{kind: "serving"} // the changes in ServingChanges
 	TopicSchedules   = Topic{kind: "schedules"}
 	TopicChildren    = Topic{kind: "children"}
+	TopicTurns       = Topic{kind: "turns"}
 	TopicTimeouts    = Topic{kind: "times"}
 	TopicDeploySteps = Topic{kind: "deploy steps"} // deploy steps that wait for the leader
 	TopicOutboxes    = Topic{kind: "outboxes"}
@@ -155,7 +156,7 @@ func (s *Store) notify(entry *weirv1.Entry, events []state.RunEvent) {
 	for topic, changed := range map[Topic]bool{
 		TopicDeployments: len(changes.Deployments) > 0, TopicSchedules: changes.Schedules, TopicCapacity: changes.Capacity,
 		TopicServing:  changes.Access || len(changes.Deployments)+len(changes.Pools)+len(changes.Models) > 0,
-		TopicChildren: changes.Children, TopicTimeouts: changes.Deadlines,
+		TopicChildren: changes.Children, TopicTurns: changes.Turns, TopicTimeouts: changes.Deadlines,
 		TopicDeploySteps: changes.DeployChecks || len(changes.Models) > 0, TopicMembers: added || removed,
 		TopicAccess: changes.Access, TopicOutboxes: changes.Outboxes,
 	} {

@@ -7,8 +7,8 @@ package jobs
 import (
 	"cmp"
 	"context"
-	"maps"
 	"slices"
+	"maps"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -94,11 +94,16 @@ func (h Handler) ListQueue(ctx context.Context, request *weirv1.ListQueueRequest
 		plan = plan.Unredacted()
 	}
 	response := &weirv1.ListQueueResponse{Total: uint32(len(plan.Waiting))}
+	isHidden := func(team, user string) bool {
+		return (team != "" && !c.Teams().Has(team)) || (request.GetPerson() != "" && user != request.Person) || (request.GetTeam() != "" && team != request.Team)
+	}
 	c.View(func(m *state.Machine) {
+		response.Turns = slices.DeleteFunc(stateview.WaitingTurns(m), func(row *weirv1.QueuedGang) bool {
+			return isHidden(row.Team, row.Person) || (run != nil && row.Run != run.Number)
+		})
 		for i := range plan.Waiting {
 			w := &plan.Waiting[i]
-			if (w.Team != "" && !c.Teams().Has(w.Team)) || (request.GetPerson() != "" && w.User != request.Person) ||
-				(request.GetTeam() != "" && w.Team != request.Team) || (run != nil && !stateview.IsPartOf(m, w.Key, run.Id)) {
+			if isHidden(w.Team, w.User) || (run != nil && !stateview.IsPartOf(m, w.Key, run.Id)) {
 				continue
 			}
 			response.Matching++

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"hash/crc32"
+	"path"
 	"slices"
 
 	"google.golang.org/grpc/codes"
@@ -38,8 +39,8 @@ func (l *nameLocks) lock(ctx context.Context, name string) (unlock func(), err e
 }
 
 // appendFiles combines the files of a dataset's latest version with the files in value, stores the result as a directory,
-// and makes it the content of the added version. It returns the file names that occur in both. The caller must hold the
-// lock for the dataset's name.
+// and makes it the content of the added version. It returns the files and the partitions that value replaces. The
+// caller must hold the lock for the dataset's name.
 func (c *call) appendFiles(ctx context.Context, added *weirv1.NamedVersion, value string) (replaced []string, err error) {
 	if added.Kind != access.KindData || added.Value != "" {
 		return nil, status.Error(codes.InvalidArgument, "append: it needs a version with the kind 'data' and no value; remove one of the two")
@@ -65,6 +66,7 @@ func (c *call) appendFiles(ctx context.Context, added *weirv1.NamedVersion, valu
 			return nil, err
 		}
 	}
+	members, replaced = withoutPartitions(members, value)
 	var names []string
 	for _, member := range members {
 		names = append(names, member.Name)
@@ -94,6 +96,22 @@ func (c *call) appendFiles(ctx context.Context, added *weirv1.NamedVersion, valu
 	added.Digest = merged.Digest
 	added.Bytes = uint64(merged.Bytes)
 	return replaced, err
+}
+
+// withoutPartitions removes the files of the partitions that a cas.Appendix replaces, and returns the partitions that had any.
+func withoutPartitions(members []cas.Member, value string) (kept []cas.Member, replaced []string) {
+	var appendix cas.Appendix
+	_ = json.Unmarshal([]byte(value), &appendix) // membersOf reports an invalid value.
+	slices.Sort(appendix.Partitions)
+	for _, member := range members {
+		partition := path.Dir(member.Name)
+		if _, isReplaced := slices.BinarySearch(appendix.Partitions, partition); isReplaced {
+			replaced = append(replaced, partition+"/")
+		} else {
+			kept = append(kept, member)
+		}
+	}
+	return kept, slices.Compact(replaced)
 }
 
 // membersOf lists the files of a JSON value that is a cas.File. subject names the value in errors.

@@ -191,6 +191,11 @@ func (h Handler) ChangeDeployment(ctx context.Context, request *weirv1.ChangeDep
 	if err := c.RequireRule(ctx, rules.Rollouts); err != nil {
 		return nil, err
 	}
+	if request.GetData() != weirv1.DataChoice_DATA_CHOICE_UNSPECIFIED {
+		if err := c.RequireRule(ctx, rules.Chains); err != nil {
+			return nil, err
+		}
+	}
 	entry, err := changeEntry(request, auth.CallOf(ctx).User)
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())

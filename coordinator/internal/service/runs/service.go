@@ -164,7 +164,7 @@ func (h Handler) CancelRun(ctx context.Context, request *weirv1.CancelRunRequest
 	if err != nil {
 		return nil, err
 	}
-	if workflow.RunEnded(run.State) {
+	if workflow.RunEnded(run.State) && !run.Unlearned {
 		return &weirv1.CancelRunResponse{Run: run}, nil // Canceling is idempotent.
 	}
 	entry := &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_Cancel{Cancel: run.Id}}

@@ -58,7 +58,8 @@ func (h Handler) StartBackfill(ctx context.Context, request *weirv1.StartBackfil
 	}
 	names := &nameResolver{call: c.forTeam(access.TeamName(s.Team))}
 	if action := backfillAction(s.Request, names.find); action != "" {
-		warnings = append(warnings, action+"; it does so for past intervals too, unless a condition such as 'when: not run.backfill' skips it")
+		warnings = append(warnings, action+"; it does so for past intervals too, unless that would replace the model of a later run; "+
+			"a condition such as 'when: not run.backfill' skips it")
 	}
 	c.View(func(m *state.Machine) {
 		for _, name := range stateview.StoppedDownstream(m, s.Name) {

@@ -37,7 +37,7 @@ func (c *call) startChildren(ctx context.Context) {
 		children := new(weirv1.ChildRuns)
 		for _, step := range open {
 			for _, slot := range step.Slots {
-				children.Runs = append(children.Runs, c.child(step, slot))
+				children.Runs = append(children.Runs, c.child(ctx, step, slot))
 			}
 		}
 		if err := c.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_ChildRuns{ChildRuns: children}}); err != nil {
@@ -48,7 +48,7 @@ func (c *call) startChildren(ctx context.Context) {
 }
 
 // child returns the new run or the retry for one open slot of a step. A compile error fails only that child.
-func (c *call) child(open stateview.OpenStep, index int) *weirv1.ChildRun {
+func (c *call) child(ctx context.Context, open stateview.OpenStep, index int) *weirv1.ChildRun {
 	position := slices.IndexFunc(open.Parent.Steps, func(s *weirv1.Step) bool { return s.Name == open.Step })
 	step := open.Parent.Steps[position] // An open step is always a step of its parent.
 	child := &weirv1.ChildRun{Parent: fmt.Sprintf("%s/%s/%d", open.Parent.Id, open.Step, index)}
@@ -67,7 +67,7 @@ func (c *call) child(open stateview.OpenStep, index int) *weirv1.ChildRun {
 			}
 		}
 	}
-	run, err := c.newChild(open, step, index)
+	run, err := c.newChild(ctx, open, step, index)
 	if err != nil {
 		child.Begin = &weirv1.ChildRun_Problem{Problem: err.Error()}
 	} else {
@@ -76,9 +76,12 @@ func (c *call) child(open stateview.OpenStep, index int) *weirv1.ChildRun {
 	return child
 }
 
-func (c *call) newChild(open stateview.OpenStep, step *weirv1.Step, index int) (*weirv1.Run, error) {
+func (c *call) newChild(ctx context.Context, open stateview.OpenStep, step *weirv1.Step, index int) (*weirv1.Run, error) {
 	if open.Origin == nil {
 		return nil, errors.New("cannot create the child run: its top-level run no longer exists")
+	}
+	if step.Replayed != nil {
+		return c.replayChild(ctx, open.Parent, step)
 	}
 	run, err := workflow.NewChild(open.Parent, step, index)
 	if err != nil {

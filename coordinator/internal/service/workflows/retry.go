@@ -168,6 +168,7 @@ func (c *call) planRetry(ctx context.Context, run *weirv1.Run, request *weirv1.R
 		}
 	}
 	retried := proto.CloneOf(run)
+	workflow.ForgetReplays(retried, len(retry.Changed) > 0)
 	if err := workflow.Retry(retried, retry.Steps, append([]string{retry.Step}, retry.Changed...)...); err != nil {
 		return nil, err
 	}

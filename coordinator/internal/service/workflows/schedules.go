@@ -387,6 +387,7 @@ func (c *call) failedRun(ctx context.Context, due stateview.Due, problem error, 
 			compiled.Fill(run)
 			c.dropMemoryGrowth(run.Steps)
 			run.Names = found.used
+			setTurns(run, compiled)
 		}
 	}
 	return run, scoped.packFiles(ctx, run, request)

@@ -90,10 +90,10 @@ type Runner struct{ c *call }
 // NewRunner returns the runner of s for a term.
 func NewRunner(t *leader.Term, s *Service) Runner { return Runner{&call{t, s}} }
 
-// Run starts child runs and scheduled runs, enforces timeouts, and inspects and compares datasets until ctx is canceled.
+// Run starts child runs, scheduled runs and turns, enforces timeouts, and inspects and compares datasets until ctx is canceled.
 func (r Runner) Run(ctx context.Context) {
 	wait.All(ctx, r.c.startChildren, r.c.advanceLoops, r.c.driveSearches, r.c.enforceTimeouts, r.c.runSchedules,
-		r.c.runBackfills, r.c.migrateSchedules, func(ctx context.Context) { r.c.inspector.run(ctx, r.c.inspect) },
+		r.c.runBackfills, r.c.startTurns, r.c.migrateSchedules, func(ctx context.Context) { r.c.inspector.run(ctx, r.c.inspect) },
 		func(ctx context.Context) { r.c.outdated.Run(ctx, r.c.Term, r.c.finder) })
 }
 

@@ -156,6 +156,9 @@ func (c *call) compileFrom(ctx context.Context, request *weirv1.SubmitRunRequest
 			return nil, err
 		}
 	}
+	if request.GetAnew() {
+		inheritContinuations(run, fromRun)
+	}
 	var stale []string
 	if len(given.code) > 0 { // The caller expects the results of this code.
 		stale = staleSteps(fromRun)
@@ -232,7 +235,7 @@ func checkSize(request interface {
 // ruleOfEdition maps each edition after the first to the rule that the coordinators need for its features.
 var ruleOfEdition = map[edition.Edition]rules.Rule{
 	2: rules.NewValues, 3: rules.Flow, 4: rules.StreamAccounts, 5: rules.Spot, 6: rules.ForkReplays, 7: rules.MergedOutputs,
-	8: rules.SavedScores,
+	8: rules.SavedScores, 9: rules.Chains,
 }
 
 // compile builds the run for a request. known pins the resolution of some names.
@@ -260,7 +263,7 @@ func (c *call) compile(ctx context.Context, request *weirv1.SubmitRunRequest, kn
 			return nil, err
 		}
 	}
-	if err := compiled.CheckLocks(request.GetCode()); err != nil {
+	if err := cmp.Or(compiled.CheckLocks(request.GetCode()), c.checkOptionalAliases(compiled, names)); err != nil {
 		return nil, err
 	}
 	id, err := lookup.NewRunID()
@@ -274,6 +277,7 @@ func (c *call) compile(ctx context.Context, request *weirv1.SubmitRunRequest, kn
 	}
 	compiled.Fill(run)
 	run.LogFormat = c.formatOfRuns(ctx)
+	setTurns(run, compiled)
 	if run.LogicalTime, err = c.submittedTime(ctx, compiled.Starts, request.GetTime()); err != nil {
 		return nil, err
 	}

@@ -17,7 +17,7 @@ export function Model({ name }: { name: string }) {
   const query = useGet('/models/{model}', { model: name })
   const versions = (query.data?.versions ?? []).toReversed()
   const [number, setNumber] = useParameter('version')
-  const selected = versions.find((v) => String(v.version) === number) ?? versions[0]
+  const selected = versions.find((v) => String(v.version) === number) ?? versions.find((v) => !v.held_back) ?? versions[0]
   const [open, setOpen] = useState<'deploy' | 'alias' | 'remove'>()
   const next = new Map(versions.map((v, i) => [v.version, versions[i + 1]]))
   const columns: Column<Version>[] = [

@@ -30,7 +30,7 @@ export function DeployDialog({ name, model, current, initial, onClose }: DeployP
   const [selected, setSelected] = useState(initial ? String(initial) : '')
   const [strategy, setStrategy] = useState(0)
   const deploy = usePost('/deployments')
-  const version = selected || String(list.find((v) => v.version !== current)?.version ?? list[0]?.version ?? '')
+  const version = selected || String(list.find((v) => v.version !== current && !v.held_back)?.version ?? list[0]?.version ?? '')
   const { settings, flag } = strategies[strategy] ?? { settings: {}, flag: '' }
   return (
     <Dialog title={`Deploy to ${name}`} onClose={onClose}>

@@ -38,7 +38,9 @@ priority and fair share. Nodes are reserved for the first step that cannot start
 available resources. Later steps are backfilled only if they cannot delay that step.
 
 START is estimated from time limits and the throughput of training jobs. It is "-" if
-the step is waiting behind a job whose end time cannot be estimated.`,
+the step is waiting behind a job whose end time cannot be estimated.
+
+Runs that continue the same model take turns. Those that wait for theirs are listed last.`,
 		Example: `  weir queue
   weir queue --user ann -o wide
   weir queue why 12`,
@@ -102,6 +104,12 @@ func listQueue(response *weirv1.ListQueueResponse, wide bool, now time.Time) out
 			run, step, strconv.Itoa(int(g.Position)), output.OrDash(output.OneLine(g.Workflow)),
 			output.OrDash(output.OneLine(g.Person)), output.OrDash(g.Team), workflow.PriorityName(g.Priority),
 			describeNeeds(g), output.Duration(now.Sub(g.Since.AsTime())), describeStart(g, now), output.OneLine(reason),
+		})
+	}
+	for _, g := range response.Turns {
+		l.Rows = append(l.Rows, []string{
+			strconv.FormatUint(g.Run, 10), "-", "-", output.OrDash(output.OneLine(g.Workflow)), output.OrDash(output.OneLine(g.Person)),
+			output.OrDash(g.Team), workflow.PriorityName(g.Priority), "its turn", output.Duration(now.Sub(g.Since.AsTime())), "-", output.OneLine(g.Reason),
 		})
 	}
 	return l

@@ -121,7 +121,8 @@ With --whole, the version is one directory with all its files and subdirectories
 hidden ones. A command receives it as that directory.
 
 With --append, the new version also has the files of the latest one, except those with the
-same name, which are replaced.
+same name, which are replaced. Appending the directory of a partition, such as
+day=2026-03-02, replaces all files of that partition.
 
 Adding the same content as the latest version does not create a new version. Adding the
 content of an older version creates a new version, which becomes the latest.`,

@@ -25,6 +25,7 @@ import (
 	"github.com/weir-ml/weir/internal/model/forest"
 	"github.com/weir-ml/weir/internal/runtime/imported"
 	"github.com/weir-ml/weir/internal/security/login"
+	"github.com/weir-ml/weir/internal/state/chain"
 	"github.com/weir-ml/weir/internal/text/apijson"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
@@ -72,12 +73,26 @@ func listModels(versions []*weirv1.ModelVersion, digest func(string) string) out
 	}
 	for _, v := range versions {
 		l.Rows = append(l.Rows, []string{
-			v.GetModel(), strconv.FormatUint(v.GetVersion(), 10), output.Join(v.GetAliases()), output.JoinFirst(v.GetDeployments()),
+			v.GetModel(), formatVersion(v), output.Join(v.GetAliases()), output.JoinFirst(v.GetDeployments()),
 			digest(v.GetDigest()), output.Age(v.GetCreatedAt(), time.Now()), formatSources(v.GetLineage()),
 			formatUses(v.GetLineage()), formatScore(v), v.GetRunId(), v.GetStep(), v.GetPrefix(),
 		})
 	}
 	return l
+}
+
+// formatVersion returns the number of a version, and marks one that is not part of the chain that serves.
+func formatVersion(v *weirv1.ModelVersion) string {
+	number := strconv.FormatUint(v.GetVersion(), 10)
+	switch {
+	case len(v.GetRejections()) > 0:
+		return number + " (rolled back)"
+	case v.GetIntermediate():
+		return number + " (replay)"
+	case v.GetHeldBack():
+		return number + " (held back)"
+	}
+	return number
 }
 
 // showModel prints the versions of a model, and the signature of the version that name selects, as in flats@2 or
@@ -88,7 +103,7 @@ func showModel(ctx context.Context, client weirv1.ControlClient, name string, fo
 		return err
 	}
 	name, selector, _ := strings.Cut(name, "@")
-	var versions []*weirv1.ModelVersion
+	var versions chain.Versions
 	var names []string
 	for _, v := range response.GetVersions() {
 		names = append(names, v.GetModel())
@@ -103,8 +118,8 @@ func showModel(ctx context.Context, client weirv1.ControlClient, name string, fo
 	if len(versions) == 0 {
 		return notFoundError("model", name, names)
 	}
-	version := slices.MaxFunc(versions, func(a, b *weirv1.ModelVersion) int { return int(a.GetVersion()) - int(b.GetVersion()) })
-	if selector != "" {
+	version := versions.Get(versions.Latest())
+	if selector != "" && selector != workflow.Latest {
 		i := slices.IndexFunc(versions, func(v *weirv1.ModelVersion) bool {
 			return strconv.FormatUint(v.GetVersion(), 10) == selector || slices.Contains(v.GetAliases(), selector)
 		})

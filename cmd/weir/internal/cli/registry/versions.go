@@ -19,6 +19,7 @@ import (
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/state/chain"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -38,7 +39,9 @@ var (
 func (k Kind) Versions(ctx context.Context, client weirv1.ControlClient, name string) (numbers []uint64, aliases map[string]uint64, err error) {
 	if k == Models {
 		response, err := client.ListModels(ctx, &weirv1.ListModelsRequest{Model: name})
-		return versionNumbers(response.GetVersions(), err)
+		numbers, aliases, err = versionNumbers(response.GetVersions(), err)
+		aliases[workflow.Latest] = chain.Versions(response.GetVersions()).Latest()
+		return numbers, aliases, err
 	}
 	response, err := client.ListVersions(ctx, &weirv1.ListVersionsRequest{Kind: k.Name, Name: name})
 	return versionNumbers(response.GetVersions(), err)
@@ -71,7 +74,7 @@ func (k Kind) resolveVersion(ctx context.Context, client weirv1.ControlClient, n
 		return 0, err
 	case len(numbers) == 0:
 		return 0, exitcode.Usagef("%s %q not found; 'weir %s ls' lists the names", k.Noun, name, k.commandName())
-	case text == workflow.Latest:
+	case text == workflow.Latest && aliases[text] == 0:
 		return numbers[len(numbers)-1], nil
 	case aliases[text] == 0:
 		return 0, exitcode.Usagef("%s %s has no version %q; use a number, an alias or latest", k.Noun, name, text)

@@ -69,7 +69,10 @@ func newRunCancelCommand() *cobra.Command {
 		Use:   "cancel RUN...",
 		Short: "Cancel runs and stop their tasks",
 		Long: `Cancel runs and stop their tasks. Steps with 'when: always', such as cleanup steps, still
-execute; cancel again to stop them too.`,
+execute; cancel again to stop them too.
+
+Cancelling a failed run of a chain of warm starts drops its records, so that the next run
+no longer stops for them.`,
 		Example: `  weir run cancel 12
   weir run cancel last`,
 		Args: cobra.MinimumNArgs(1),
@@ -89,6 +92,8 @@ func cancelRuns(ctx context.Context, cmd *cobra.Command, client weirv1.ControlCl
 		text := "run %d is %s\n"
 		if run.GetEndedAt() == nil {
 			text = "run %d is still %s because it has steps that always run; cancel it again to stop them too\n"
+		} else if run.GetState() == weirv1.RunState_RUN_STATE_FAILED && len(run.GetTurns()) > 0 {
+			text = "run %d has already %s; later runs continue without its records\n"
 		} else if state := run.GetState(); state == weirv1.RunState_RUN_STATE_SUCCEEDED || state == weirv1.RunState_RUN_STATE_FAILED {
 			text = "run %d has already %s\n"
 		}

@@ -44,8 +44,17 @@ If the deployment was created from an alias such as digits@champion, the alias m
 the new version.`, weirv1.DeploymentAction_DEPLOYMENT_ACTION_PROMOTE), "weir deployment promote digits"),
 		cmdline.WithExamples(newDeploymentChangeCommand("rollback DEPLOYMENT", "Abort a rollout, or roll back to the previous version",
 			`During a rollout, remove the candidate and send all requests to the current version.
-Otherwise, replace the current version with the one that served before it.`, weirv1.DeploymentAction_DEPLOYMENT_ACTION_ROLLBACK),
-			"weir deployment rollback digits", "weir deployment rollback digits --reason 'latency regression'"),
+Otherwise, replace the current version with the one that served before it.
+
+The deployment rejects that version, and the aliases that its run has set return. A warm
+start that would continue it, or lose its records, stops until you keep or drop them.`, weirv1.DeploymentAction_DEPLOYMENT_ACTION_ROLLBACK),
+			"weir deployment rollback digits", "weir deployment rollback digits --reason 'latency regression'", "weir deployment rollback clicks --drop-data"),
+		newDataChoiceCommand("keep-data", "Let warm starts continue a version that was rolled back",
+			`Keep what the rolled-back versions of a deployment have learned. The next warm start
+continues the newest of them, and its result can be deployed.`, weirv1.DataChoice_DATA_CHOICE_KEEP),
+		newDataChoiceCommand("drop-data", "Let warm starts continue without the records of a version that was rolled back",
+			`Drop the records that only the rolled-back versions of a deployment have learned. The next
+warm start continues the version before them, and skips those records from then on.`, weirv1.DataChoice_DATA_CHOICE_DROP),
 		cmdline.WithExamples(newDeploymentChangeCommand("traffic DEPLOYMENT SHARE", "Set the candidate's share of the traffic",
 			"Set the fraction of requests that the candidate receives during a rollout. SHARE is\ngreater than 0 and less than 1, such as 0.25 or 25%.",
 			weirv1.DeploymentAction_DEPLOYMENT_ACTION_TRAFFIC), "weir deployment traffic digits 25%"),
@@ -254,16 +263,45 @@ func newDeploymentChangeCommand(use, short, long string, action weirv1.Deploymen
 	if opts.action != weirv1.DeploymentAction_DEPLOYMENT_ACTION_SCALE {
 		cmd.Flags().StringVar(&opts.reason, "reason", "", "reason to record in the deployment's history")
 	}
+	if opts.action == weirv1.DeploymentAction_DEPLOYMENT_ACTION_ROLLBACK {
+		cmd.Flags().BoolVar(&opts.keepData, "keep-data", false, "let warm starts continue the version, as 'weir deployment keep-data' does")
+		cmd.Flags().BoolVar(&opts.dropData, "drop-data", false, "let warm starts continue without its records, as 'weir deployment drop-data' does")
+		cmd.MarkFlagsMutuallyExclusive("keep-data", "drop-data")
+	}
 	return cmd
+}
+
+// newDataChoiceCommand returns a command that decides about the records of rejected versions.
+func newDataChoiceCommand(name, short, long string, choice weirv1.DataChoice) *cobra.Command {
+	return &cobra.Command{
+		Use: name + " DEPLOYMENT", Short: short, Long: long, Args: cobra.ExactArgs(1), Example: "  weir deployment " + name + " clicks",
+		RunE: cmdline.Connected(func(ctx context.Context, cmd *cobra.Command, client weirv1.ControlClient, args []string) error {
+			_, err := client.ChangeDeployment(ctx, &weirv1.ChangeDeploymentRequest{
+				RequestId: cmdline.NewRequestID(), Name: args[0], Action: weirv1.DeploymentAction_DEPLOYMENT_ACTION_CHOOSE_DATA, Data: choice,
+			})
+			if err != nil {
+				return err
+			}
+			return output.Printf(cmd.OutOrStdout(), "later warm starts %s the records of what %s has rolled back; "+
+				"resume a run that has stopped with 'weir run retry RUN'\n", output.Enum(choice), args[0])
+		}),
+	}
 }
 
 type deploymentChangeOptions struct {
 	action weirv1.DeploymentAction
 	reason string
+
+	keepData, dropData bool
 }
 
 func (opts *deploymentChangeOptions) run(cmd *cobra.Command, args []string) error {
 	request := &weirv1.ChangeDeploymentRequest{RequestId: cmdline.NewRequestID(), Name: args[0], Action: opts.action, Reason: opts.reason}
+	if opts.keepData {
+		request.Data = weirv1.DataChoice_DATA_CHOICE_KEEP
+	} else if opts.dropData {
+		request.Data = weirv1.DataChoice_DATA_CHOICE_DROP
+	}
 	switch opts.action {
 	case weirv1.DeploymentAction_DEPLOYMENT_ACTION_SCALE:
 		request.Replicas = args[1]

@@ -1,0 +1,6 @@
+package rules
+
+// Chains is the rule of format 12 for chains of warm starts: a run moves a name only forward, runs that continue a name
+// take turns, a rollback rejects its version, and a worker can revise its training job. It added everything in
+// chain.proto, the entry TurnStart, and the fields that refer to them.
+const Chains Rule = 12
