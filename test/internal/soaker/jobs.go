@@ -88,6 +88,9 @@ var jobs = []job{
 	{name: "generated", minutes: 2, contents: "every pair of training settings in virtual time, with a fresh seed", tests: map[string]string{
 		"test/cluster": "TestGeneratedJobs TestGeneratedJobsHosted",
 	}},
+	{name: "generated-histories", minutes: 8, contents: "20 fresh histories of a nightly loop beside an undisturbed chain", tests: map[string]string{
+		"test/cluster": "TestGeneratedHistories TestCorrectedDayIsReplayed",
+	}},
 	{name: "generated-hosts", minutes: 3, contents: "generated jobs on three hosts, and with a plugin", tests: map[string]string{
 		"test/e2e":   "TestGeneratedPlugins",
 		"test/hosts": "TestGeneratedJobsOnThreeHosts",
