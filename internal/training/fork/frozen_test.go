@@ -12,7 +12,7 @@ import (
 )
 
 func TestReleasedFormatsKeepTheirTables(t *testing.T) {
-	for logFormat, want := range map[uint32]string{8: "b9b87d7b52a7555d", 9: "0e6e84c2f72fcad1", 10: "0e6e84c2f72fcad1"} {
+	for logFormat, want := range map[uint32]string{8: "b9b87d7b52a7555d", 9: "0e6e84c2f72fcad1", 10: "0e6e84c2f72fcad1", 11: "e12c47e4d4272464"} {
 		digest := sha256.Sum256(fmt.Append(nil, frozenFor(logFormat)))
 		if got := fmt.Sprintf("%x", digest[:8]); got != want {
 			t.Errorf("the table of log format %d has digest %s, want %s; restore it, and append one for the open format", logFormat, got, want)
