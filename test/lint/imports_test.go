@@ -60,7 +60,7 @@ var areas = []area{
 
 	{"cli", "cmd", `platform model data checkpoint training slurm inference workflow runtime state client paramserver worker
 		serve agent http control coordinator`},
-	{"tools", "test training/sim web/notices web/openapi examples/experts", "platform model training workflow state client sdk http"},
+	{"tools", "test training/sim web/notices web/openapi examples/experts", "platform model data training workflow state client sdk http"},
 }
 
 // areaOf returns the index of the area that contains a package, or -1.
