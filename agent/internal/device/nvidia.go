@@ -31,9 +31,12 @@ func ListNVIDIA() (string, error) {
 
 // findNVIDIA returns the NVIDIA GPUs. A GPU that is partitioned with MIG is replaced by its instances. The driver's files
 // lack the UUID of a GPU that has not been initialized yet, and the UUIDs and profiles of MIG instances. In those cases,
-// findNVIDIA calls list.
+// findNVIDIA calls list, as it does if the driver's device exists without those files.
 func findNVIDIA(root fs.FS, list func() (string, error)) (found []Device, warnings []string) {
 	found, unknown := readNVIDIA(root)
+	if len(found) == 0 && len(unknown) == 0 {
+		return findWithoutDriverFiles(root, list)
+	}
 	hasMIG := slices.ContainsFunc(found, Device.isMIG)
 	if len(unknown) == 0 && !hasMIG {
 		return found, nil
@@ -55,6 +58,22 @@ func findNVIDIA(root fs.FS, list func() (string, error)) (found []Device, warnin
 			"device names; make sure that nvidia-smi is on the agent's PATH", err))
 	}
 	return found, warnings
+}
+
+// findWithoutDriverFiles returns the NVIDIA GPUs of a sandbox that passes the driver's devices through and has its own /proc.
+func findWithoutDriverFiles(root fs.FS, list func() (string, error)) (found []Device, warnings []string) {
+	if _, err := fs.Stat(root, "dev/nvidiactl"); err != nil {
+		return nil, nil
+	}
+	if _, err := fs.Stat(root, "proc/driver/nvidia/gpus"); err == nil { // The driver has no GPU, or excludes all of them.
+		return nil, nil
+	}
+	output, err := list()
+	if err != nil {
+		return nil, []string{fmt.Sprintf("no NVIDIA GPU will be used, because /proc/driver/nvidia/gpus is missing and nvidia-smi failed (%v); "+
+			"put nvidia-smi on the agent's PATH, or set --gpus", err)}
+	}
+	return parseNVIDIA(output), nil
 }
 
 // readNVIDIA reads /proc/driver/nvidia/gpus/BUS/information, which has lines such as "GPU UUID: GPU-e953…", and the MIG

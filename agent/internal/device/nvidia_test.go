@@ -24,6 +24,8 @@ func TestNvidiaSMICompletesTheDriverFiles(t *testing.T) {
 		"proc/driver/nvidia/capabilities/gpu0/mig/gi1/ci0/access": {},
 		"proc/driver/nvidia/capabilities/gpu0/mig/gi2/ci0/access": {},
 	}
+	sandbox := fstest.MapFS{"dev/nvidiactl": {}, "proc/driver/nvidia/params": {}}
+	excluded := fstest.MapFS{"dev/nvidiactl": {}, first: {Data: []byte("GPU Excluded: Yes\n")}}
 	const (
 		gpu0  = "GPU 0: NVIDIA A100-SXM4-40GB (UUID: GPU-aa)\n"
 		gpu1  = "GPU 1: NVIDIA A100-SXM4-40GB (UUID: GPU-bb)\n"
@@ -41,6 +43,10 @@ func TestNvidiaSMICompletesTheDriverFiles(t *testing.T) {
 		{"an unused GPU", unused, gpu0 + gpu1, "", "GPU-aa GPU-bb", "a100", ""},
 		{"an unused GPU without nvidia-smi", unused, "", "", "GPU-aa", "a100", "GPU 0000:65:00.0 will not be used"},
 		{"an unused GPU that nvidia-smi omits", unused, gpu0, "", "GPU-aa", "a100", "GPU 0000:65:00.0 will not be used"},
+		{"a sandbox without the files", sandbox, gpu0, "", "GPU-aa", "a100", ""},
+		{"a sandbox without nvidia-smi", sandbox, "", "", "", "", "no NVIDIA GPU will be used"},
+		{"the only GPU is excluded", excluded, gpu0, "", "", "", ""},
+		{"no driver", fstest.MapFS{}, gpu0, "", "", "", ""},
 		{"equal MIG instances", partitioned, gpu0 + small + same, "", "MIG-11 MIG-22", "a100-1g.5gb", ""},
 		{"different MIG instances", partitioned, gpu0 + small + large, "", "MIG-11 MIG-22", "", ""},
 		{"one MIG instance is visible", partitioned, gpu0 + small + large, "MIG-22", "MIG-22", "a100-3g.20gb", ""},
