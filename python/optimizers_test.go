@@ -23,6 +23,7 @@ func TestPythonOptimizersMatchParameterServers(t *testing.T) {
 		{Name: "adagrad", Rate: 0.3, L1: 0.02, Schedule: optim.Schedule{Name: "step", Steps: 6, Factor: 0.5}},
 		{Name: "adam", Rate: 0.1, WeightDecay: 0.1, L1: 0.01, Schedule: optim.Schedule{Name: "inverse_sqrt", WarmUp: 2}},
 		{Name: "ftrl", Rate: 0.5, L1: 0.3, L2: 0.1},
+		{Name: "ftrl", Rate: 0.5, L1: 0.3, WeightDecay: 0.1, Schedule: optim.Schedule{Name: "cosine", WarmUp: 3, Steps: 12}},
 		{Name: "replace", Rate: 1},
 	}
 	start := [size]float32{0.5, -1, 0, 2, 0.01}

@@ -53,7 +53,8 @@ func OpenSingle(ctx context.Context, step Step) (*Single, error) {
 	if t := config.Table; t.AdmitAfter > 1 || t.ExpireAfter > 0 || (t.Precision != "" && t.Precision != "fp32") {
 		return nil, errors.New("single-process training does not support 'admit_after', 'expire_after' or 'precision'; remove them from the 'table' settings")
 	}
-	return &Single{o, single.New(o.model, o.table.Keys(), o.plan.Seed, optimizer, rowOptimizer)}, nil
+	e := config.Data.Schema.Edition
+	return &Single{o, single.New(o.model, o.table.Keys(), o.plan.Seed, optimizer.ForEdition(e), rowOptimizer.ForEdition(e))}, nil
 }
 
 // Records returns the number of records that Train processes over all epochs.

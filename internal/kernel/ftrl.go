@@ -35,6 +35,42 @@ func ftrlPortable(w, z, n, g []float32, invRate, beta, initScale, l1, l2 float32
 	}
 }
 
+// minFTRLRate keeps the products in IncrementalFTRL finite when a schedule reaches 0.
+const minFTRLRate = 1e-20
+
+// IncrementalFTRL is FTRL for settings that may change between steps. It derives z from w, so the settings affect only the
+// step, and not what earlier steps have learned. With d = (beta+√(n+g²))/rate + l2:
+//
+//	r = -sign(w)·l1 if w ≠ 0, else z clamped to ±l1
+//	z = r + g - d·w;  n += g²
+//	w = 0 if |z| ≤ l1, else w + (sign(z)·l1 - r - g) / d
+//
+// With constant settings it differs from FTRL only by rounding, and the two can continue each other's state.
+func IncrementalFTRL(w, z, n, g []float32, rate, beta, l1, l2 float32) {
+	checkLengths("IncrementalFTRL", len(w), len(z), len(n), len(g))
+	incrementalFTRL(w, z, n, g, 1/max(rate, minFTRLRate), beta, copySign(l1, 1), l2)
+}
+
+// incrementalFTRLPortable implements IncrementalFTRL. invRate is 1/rate, and l1 is non-negative.
+func incrementalFTRLPortable(w, z, n, g []float32, invRate, beta, l1, l2 float32) {
+	for i, gradient := range g {
+		r := z[i]
+		if w[i] != 0 {
+			r = -copySign(l1, w[i])
+		} else if r > l1 || r < -l1 {
+			r = copySign(l1, r)
+		}
+		n[i] = float32(gradient*gradient) + n[i]
+		d := float32((beta+squareRoot(n[i]))*invRate) + l2
+		z[i] = r + gradient - float32(d*w[i])
+		if z[i] > l1 || z[i] < -l1 {
+			w[i] += (copySign(l1, z[i]) - r - gradient) / d
+		} else {
+			w[i] = 0
+		}
+	}
+}
+
 func copySign(x, sign float32) float32 {
 	return math.Float32frombits(math.Float32bits(x)&^(1<<31) | math.Float32bits(sign)&(1<<31))
 }

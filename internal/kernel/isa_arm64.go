@@ -153,6 +153,14 @@ func adam(w, m, v, g []float32, rate, epsilon, beta1, oneMinusBeta1, correction1
 	}
 }
 
+func incrementalFTRL(w, z, n, g []float32, invRate, beta, l1, l2 float32) {
+	if useNEON() {
+		incrementalFTRLNEON(w, z, n, g, invRate, beta, l1, l2)
+	} else {
+		incrementalFTRLPortable(w, z, n, g, invRate, beta, l1, l2)
+	}
+}
+
 func ftrl(w, z, n, g []float32, invRate, beta, initScale, l1, l2 float32) {
 	if useNEON() {
 		ftrlNEON(w, z, n, g, invRate, beta, initScale, l1, l2)

@@ -31,6 +31,10 @@ func adam(w, m, v, g []float32, rate, epsilon, beta1, oneMinusBeta1, correction1
 	adamPortable(w, m, v, g, rate, epsilon, beta1, oneMinusBeta1, correction1, beta2, oneMinusBeta2, correction2)
 }
 
+func incrementalFTRL(w, z, n, g []float32, invRate, beta, l1, l2 float32) {
+	incrementalFTRLPortable(w, z, n, g, invRate, beta, l1, l2)
+}
+
 func ftrl(w, z, n, g []float32, invRate, beta, initScale, l1, l2 float32) {
 	ftrlPortable(w, z, n, g, invRate, beta, initScale, l1, l2)
 }

@@ -82,6 +82,17 @@ var operations = []struct {
 		FTRL(x, y, z, append([]float32(nil), x...), 0.1, 1, 0.5, 0.01)
 		return 0
 	}},
+	{"IncrementalFTRL", func(x, y, z []float32) float32 {
+		gradient := append([]float32(nil), x...)
+		for i := range x {
+			z[i] = copySign(z[i], 1)
+			if i%3 == 0 {
+				x[i] = 0
+			}
+		}
+		IncrementalFTRL(x, y, z, gradient, 0.1, 1, 0.5, 0.01)
+		return 0
+	}},
 	{"AddRow", func(x, y, _ []float32) float32 {
 		cols := len(x) / 3
 		AddRow(x[:3*cols], 3, cols, y[:cols])

@@ -74,6 +74,11 @@ func adagradAVX2(w []float32, s []float32, g []float32, rate float32, epsilon fl
 //go:noescape
 func ftrlAVX2(w []float32, z []float32, n []float32, g []float32, inverse float32, beta float32, first float32, l1 float32, l2 float32)
 
+// incrementalFTRLAVX2 is the vectorized incrementalFTRLPortable.
+//
+//go:noescape
+func incrementalFTRLAVX2(w []float32, z []float32, n []float32, g []float32, invRate float32, beta float32, l1 float32, l2 float32)
+
 // adamAVX2 is the vectorized adamPortable.
 //
 //go:noescape

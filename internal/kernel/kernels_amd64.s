@@ -1656,6 +1656,232 @@ DATA lanes_80000000<>+24(SB)/4, $0x80000000
 DATA lanes_80000000<>+28(SB)/4, $0x80000000
 GLOBL lanes_80000000<>(SB), RODATA|NOPTR, $32
 
+// func incrementalFTRLAVX2(w []float32, z []float32, n []float32, g []float32, invRate float32, beta float32, l1 float32, l2 float32)
+// Requires: AVX
+TEXT ·incrementalFTRLAVX2(SB), NOSPLIT, $0-112
+	MOVQ         w_len+8(FP), AX
+	MOVQ         w_base+0(FP), CX
+	MOVQ         z_base+24(FP), DX
+	MOVQ         n_base+48(FP), BX
+	MOVQ         g_base+72(FP), SI
+	VBROADCASTSS invRate+96(FP), Y0
+	VBROADCASTSS beta+100(FP), Y1
+	VBROADCASTSS l1+104(FP), Y2
+	VBROADCASTSS l2+108(FP), Y3
+	XORQ         DI, DI
+
+vectors:
+	CMPQ    AX, $0x00000008
+	JL      tail
+	VMOVUPS (CX)(DI*4), Y4
+	VMOVUPS (DX)(DI*4), Y5
+	VMOVUPS (BX)(DI*4), Y6
+	VMOVUPS (SI)(DI*4), Y7
+
+	// u = copySign(l1, z); v = |z| > l1
+	VANDPS    lanes_80000000<>+0(SB), Y5, Y10
+	VXORPS    Y10, Y5, Y11
+	VCMPPS    $0x1e, Y2, Y11, Y11
+	VORPS     Y2, Y10, Y10
+	VBLENDVPS Y11, Y10, Y5, Y5
+
+	// r = -copySign(l1, w) where w != 0, else z clamped
+	VXORPS    Y11, Y11, Y11
+	VCMPPS    $0x04, Y4, Y11, Y11
+	VANDNPS   lanes_80000000<>+0(SB), Y4, Y10
+	VORPS     Y2, Y10, Y10
+	VBLENDVPS Y11, Y10, Y5, Y8
+
+	// n = g*g + n; d = (beta+sqrt(n))*invRate + l2
+	VMULPS  Y7, Y7, Y10
+	VADDPS  Y10, Y6, Y6
+	VSQRTPS Y6, Y9
+	VADDPS  Y1, Y9, Y9
+	VMULPS  Y0, Y9, Y9
+	VADDPS  Y3, Y9, Y9
+
+	// z = r + g - d*w
+	VMULPS Y4, Y9, Y10
+	VADDPS Y7, Y8, Y5
+	VSUBPS Y10, Y5, Y5
+
+	// u = copySign(l1, z); v = |z| > l1
+	VANDPS lanes_80000000<>+0(SB), Y5, Y10
+	VXORPS Y10, Y5, Y11
+	VCMPPS $0x1e, Y2, Y11, Y11
+	VORPS  Y2, Y10, Y10
+
+	// w = w + (u - r - g) / d where v, else 0
+	VSUBPS  Y8, Y10, Y10
+	VSUBPS  Y7, Y10, Y10
+	VDIVPS  Y9, Y10, Y10
+	VADDPS  Y10, Y4, Y10
+	VANDPS  Y11, Y10, Y4
+	VMOVUPS Y4, (CX)(DI*4)
+	VMOVUPS Y5, (DX)(DI*4)
+	VMOVUPS Y6, (BX)(DI*4)
+	ADDQ    $0x00000008, DI
+	SUBQ    $0x00000008, AX
+	JMP     vectors
+
+tail:
+	TESTQ   AX, AX
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R8
+	MOVQ    $0x00000020, R9
+	SUBQ    AX, R9
+	VMOVUPS (R8)(R9*4), Y4
+	LEAQ    (CX)(DI*4), R8
+	ANDQ    $0x00000fff, R8
+	CMPQ    R8, $0x00000fe0
+	JA      masked115
+	VMOVUPS (CX)(DI*4), Y5
+	VANDPS  Y4, Y5, Y5
+	JMP     loaded116
+
+masked115:
+	VMASKMOVPS (CX)(DI*4), Y4, Y5
+
+loaded116:
+	LEAQ    (DX)(DI*4), R8
+	ANDQ    $0x00000fff, R8
+	CMPQ    R8, $0x00000fe0
+	JA      masked117
+	VMOVUPS (DX)(DI*4), Y6
+	VANDPS  Y4, Y6, Y6
+	JMP     loaded118
+
+masked117:
+	VMASKMOVPS (DX)(DI*4), Y4, Y6
+
+loaded118:
+	LEAQ    (BX)(DI*4), R8
+	ANDQ    $0x00000fff, R8
+	CMPQ    R8, $0x00000fe0
+	JA      masked119
+	VMOVUPS (BX)(DI*4), Y7
+	VANDPS  Y4, Y7, Y7
+	JMP     loaded120
+
+masked119:
+	VMASKMOVPS (BX)(DI*4), Y4, Y7
+
+loaded120:
+	LEAQ    (SI)(DI*4), R8
+	ANDQ    $0x00000fff, R8
+	CMPQ    R8, $0x00000fe0
+	JA      masked121
+	VMOVUPS (SI)(DI*4), Y8
+	VANDPS  Y4, Y8, Y8
+	JMP     loaded122
+
+masked121:
+	VMASKMOVPS (SI)(DI*4), Y4, Y8
+
+loaded122:
+	// u = copySign(l1, z); v = |z| > l1
+	VANDPS    lanes_80000000<>+0(SB), Y6, Y10
+	VXORPS    Y10, Y6, Y11
+	VCMPPS    $0x1e, Y2, Y11, Y11
+	VORPS     Y2, Y10, Y10
+	VBLENDVPS Y11, Y10, Y6, Y6
+
+	// r = -copySign(l1, w) where w != 0, else z clamped
+	VXORPS    Y11, Y11, Y11
+	VCMPPS    $0x04, Y5, Y11, Y11
+	VANDNPS   lanes_80000000<>+0(SB), Y5, Y10
+	VORPS     Y2, Y10, Y10
+	VBLENDVPS Y11, Y10, Y6, Y4
+
+	// n = g*g + n; d = (beta+sqrt(n))*invRate + l2
+	VMULPS  Y8, Y8, Y10
+	VADDPS  Y10, Y7, Y7
+	VSQRTPS Y7, Y9
+	VADDPS  Y1, Y9, Y9
+	VMULPS  Y0, Y9, Y9
+	VADDPS  Y3, Y9, Y9
+
+	// z = r + g - d*w
+	VMULPS Y5, Y9, Y10
+	VADDPS Y8, Y4, Y6
+	VSUBPS Y10, Y6, Y6
+
+	// u = copySign(l1, z); v = |z| > l1
+	VANDPS lanes_80000000<>+0(SB), Y6, Y10
+	VXORPS Y10, Y6, Y11
+	VCMPPS $0x1e, Y2, Y11, Y11
+	VORPS  Y2, Y10, Y10
+
+	// w = w + (u - r - g) / d where v, else 0
+	VSUBPS       Y4, Y10, Y10
+	VSUBPS       Y8, Y10, Y10
+	VDIVPS       Y9, Y10, Y10
+	VADDPS       Y10, Y5, Y10
+	VANDPS       Y11, Y10, Y5
+	LEAQ         (CX)(DI*4), CX
+	TESTQ        $0x00000004, AX
+	JZ           stored123
+	VMOVUPS      X5, (CX)
+	VEXTRACTF128 $0x01, Y5, X5
+	ADDQ         $0x00000010, CX
+
+stored123:
+	TESTQ   $0x00000002, AX
+	JZ      stored124
+	VMOVLPS X5, (CX)
+	VPSRLDQ $0x08, X5, X5
+	ADDQ    $0x00000008, CX
+
+stored124:
+	TESTQ  $0x00000001, AX
+	JZ     stored125
+	VMOVSS X5, (CX)
+
+stored125:
+	LEAQ         (DX)(DI*4), CX
+	TESTQ        $0x00000004, AX
+	JZ           stored126
+	VMOVUPS      X6, (CX)
+	VEXTRACTF128 $0x01, Y6, X6
+	ADDQ         $0x00000010, CX
+
+stored126:
+	TESTQ   $0x00000002, AX
+	JZ      stored127
+	VMOVLPS X6, (CX)
+	VPSRLDQ $0x08, X6, X6
+	ADDQ    $0x00000008, CX
+
+stored127:
+	TESTQ  $0x00000001, AX
+	JZ     stored128
+	VMOVSS X6, (CX)
+
+stored128:
+	LEAQ         (BX)(DI*4), CX
+	TESTQ        $0x00000004, AX
+	JZ           stored129
+	VMOVUPS      X7, (CX)
+	VEXTRACTF128 $0x01, Y7, X7
+	ADDQ         $0x00000010, CX
+
+stored129:
+	TESTQ   $0x00000002, AX
+	JZ      stored130
+	VMOVLPS X7, (CX)
+	VPSRLDQ $0x08, X7, X7
+	ADDQ    $0x00000008, CX
+
+stored130:
+	TESTQ  $0x00000001, AX
+	JZ     stored131
+	VMOVSS X7, (CX)
+
+stored131:
+done:
+	VZEROUPPER
+	RET
+
 // func adamAVX2(w []float32, m []float32, v []float32, g []float32, rate float32, epsilon float32, beta1 float32, share1 float32, scale1 float32, beta2 float32, share2 float32, scale2 float32)
 // Requires: AVX, FMA3, MMX+
 TEXT ·adamAVX2(SB), NOSPLIT, $0-128
@@ -1719,51 +1945,51 @@ tail:
 	LEAQ    (CX)(DI*4), R8
 	ANDQ    $0x00000fff, R8
 	CMPQ    R8, $0x00000fe0
-	JA      masked115
+	JA      masked132
 	VMOVUPS (CX)(DI*4), Y9
 	VANDPS  Y8, Y9, Y9
-	JMP     loaded116
+	JMP     loaded133
 
-masked115:
+masked132:
 	VMASKMOVPS (CX)(DI*4), Y8, Y9
 
-loaded116:
+loaded133:
 	LEAQ    (DX)(DI*4), R8
 	ANDQ    $0x00000fff, R8
 	CMPQ    R8, $0x00000fe0
-	JA      masked117
+	JA      masked134
 	VMOVUPS (DX)(DI*4), Y10
 	VANDPS  Y8, Y10, Y10
-	JMP     loaded118
+	JMP     loaded135
 
-masked117:
+masked134:
 	VMASKMOVPS (DX)(DI*4), Y8, Y10
 
-loaded118:
+loaded135:
 	LEAQ    (BX)(DI*4), R8
 	ANDQ    $0x00000fff, R8
 	CMPQ    R8, $0x00000fe0
-	JA      masked119
+	JA      masked136
 	VMOVUPS (BX)(DI*4), Y11
 	VANDPS  Y8, Y11, Y11
-	JMP     loaded120
+	JMP     loaded137
 
-masked119:
+masked136:
 	VMASKMOVPS (BX)(DI*4), Y8, Y11
 
-loaded120:
+loaded137:
 	LEAQ    (SI)(DI*4), R8
 	ANDQ    $0x00000fff, R8
 	CMPQ    R8, $0x00000fe0
-	JA      masked121
+	JA      masked138
 	VMOVUPS (SI)(DI*4), Y12
 	VANDPS  Y8, Y12, Y12
-	JMP     loaded122
+	JMP     loaded139
 
-masked121:
+masked138:
 	VMASKMOVPS (SI)(DI*4), Y8, Y12
 
-loaded122:
+loaded139:
 	// m = fma(beta1, m, share1*g)
 	VMULPS      Y3, Y12, Y3
 	VFMADD213PS Y3, Y2, Y10
@@ -1782,64 +2008,64 @@ loaded122:
 	VFNMADD231PS Y0, Y12, Y9
 	LEAQ         (CX)(DI*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored123
+	JZ           stored140
 	VMOVUPS      X9, (CX)
 	VEXTRACTF128 $0x01, Y9, X9
 	ADDQ         $0x00000010, CX
 
-stored123:
+stored140:
 	TESTQ   $0x00000002, AX
-	JZ      stored124
+	JZ      stored141
 	VMOVLPS X9, (CX)
 	VPSRLDQ $0x08, X9, X9
 	ADDQ    $0x00000008, CX
 
-stored124:
+stored141:
 	TESTQ  $0x00000001, AX
-	JZ     stored125
+	JZ     stored142
 	VMOVSS X9, (CX)
 
-stored125:
+stored142:
 	LEAQ         (DX)(DI*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored126
+	JZ           stored143
 	VMOVUPS      X10, (CX)
 	VEXTRACTF128 $0x01, Y10, X10
 	ADDQ         $0x00000010, CX
 
-stored126:
+stored143:
 	TESTQ   $0x00000002, AX
-	JZ      stored127
+	JZ      stored144
 	VMOVLPS X10, (CX)
 	VPSRLDQ $0x08, X10, X10
 	ADDQ    $0x00000008, CX
 
-stored127:
+stored144:
 	TESTQ  $0x00000001, AX
-	JZ     stored128
+	JZ     stored145
 	VMOVSS X10, (CX)
 
-stored128:
+stored145:
 	LEAQ         (BX)(DI*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored129
+	JZ           stored146
 	VMOVUPS      X11, (CX)
 	VEXTRACTF128 $0x01, Y11, X11
 	ADDQ         $0x00000010, CX
 
-stored129:
+stored146:
 	TESTQ   $0x00000002, AX
-	JZ      stored130
+	JZ      stored147
 	VMOVLPS X11, (CX)
 	VPSRLDQ $0x08, X11, X11
 	ADDQ    $0x00000008, CX
 
-stored130:
+stored147:
 	TESTQ  $0x00000001, AX
-	JZ     stored131
+	JZ     stored148
 	VMOVSS X11, (CX)
 
-stored131:
+stored148:
 done:
 	VZEROUPPER
 	RET
@@ -1889,35 +2115,35 @@ tail:
 	LEAQ    (BX)(R8*4), R9
 	ANDQ    $0x00000fff, R9
 	CMPQ    R9, $0x00000fe0
-	JA      masked132
+	JA      masked149
 	VMOVUPS (BX)(R8*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded133
+	JMP     loaded150
 
-masked132:
+masked149:
 	VMASKMOVPS (BX)(R8*4), Y0, Y1
 
-loaded133:
+loaded150:
 	LEAQ         (CX)(R8*4), R8
 	TESTQ        $0x00000004, DI
-	JZ           stored134
+	JZ           stored151
 	VMOVUPS      X1, (R8)
 	VEXTRACTF128 $0x01, Y1, X1
 	ADDQ         $0x00000010, R8
 
-stored134:
+stored151:
 	TESTQ   $0x00000002, DI
-	JZ      stored135
+	JZ      stored152
 	VMOVLPS X1, (R8)
 	VPSRLDQ $0x08, X1, X1
 	ADDQ    $0x00000008, R8
 
-stored135:
+stored152:
 	TESTQ  $0x00000001, DI
-	JZ     stored136
+	JZ     stored153
 	VMOVSS X1, (R8)
 
-stored136:
+stored153:
 done:
 	ADDQ DX, CX
 	ADDQ SI, BX
@@ -1977,48 +2203,48 @@ tail:
 	LEAQ    (CX)(R8*4), R9
 	ANDQ    $0x00000fff, R9
 	CMPQ    R9, $0x00000fe0
-	JA      masked137
+	JA      masked154
 	VMOVUPS (CX)(R8*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded138
+	JMP     loaded155
 
-masked137:
+masked154:
 	VMASKMOVPS (CX)(R8*4), Y0, Y1
 
-loaded138:
+loaded155:
 	LEAQ    (BX)(R8*4), R9
 	ANDQ    $0x00000fff, R9
 	CMPQ    R9, $0x00000fe0
-	JA      masked139
+	JA      masked156
 	VMOVUPS (BX)(R8*4), Y2
 	VANDPS  Y0, Y2, Y2
-	JMP     loaded140
+	JMP     loaded157
 
-masked139:
+masked156:
 	VMASKMOVPS (BX)(R8*4), Y0, Y2
 
-loaded140:
+loaded157:
 	VADDPS       Y2, Y1, Y1
 	LEAQ         (CX)(R8*4), R8
 	TESTQ        $0x00000004, DI
-	JZ           stored141
+	JZ           stored158
 	VMOVUPS      X1, (R8)
 	VEXTRACTF128 $0x01, Y1, X1
 	ADDQ         $0x00000010, R8
 
-stored141:
+stored158:
 	TESTQ   $0x00000002, DI
-	JZ      stored142
+	JZ      stored159
 	VMOVLPS X1, (R8)
 	VPSRLDQ $0x08, X1, X1
 	ADDQ    $0x00000008, R8
 
-stored142:
+stored159:
 	TESTQ  $0x00000001, DI
-	JZ     stored143
+	JZ     stored160
 	VMOVSS X1, (R8)
 
-stored143:
+stored160:
 done:
 	ADDQ DX, CX
 	ADDQ SI, BX
@@ -2090,27 +2316,27 @@ tail:
 	LEAQ    (CX)(R8*4), R9
 	ANDQ    $0x00000fff, R9
 	CMPQ    R9, $0x00000fe0
-	JA      masked144
+	JA      masked161
 	VMOVUPS (CX)(R8*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded145
+	JMP     loaded162
 
-masked144:
+masked161:
 	VMASKMOVPS (CX)(R8*4), Y0, Y1
 
-loaded145:
+loaded162:
 	LEAQ    (BX)(R8*4), R9
 	ANDQ    $0x00000fff, R9
 	CMPQ    R9, $0x00000fe0
-	JA      masked146
+	JA      masked163
 	VMOVUPS (BX)(R8*4), Y2
 	VANDPS  Y0, Y2, Y2
-	JMP     loaded147
+	JMP     loaded164
 
-masked146:
+masked163:
 	VMASKMOVPS (BX)(R8*4), Y0, Y2
 
-loaded147:
+loaded164:
 	VCMPPS       $0x03, Y2, Y1, Y0
 	VMAXPS       Y1, Y2, Y3
 	VMAXPS       Y2, Y1, Y1
@@ -2118,24 +2344,24 @@ loaded147:
 	VORPS        Y0, Y1, Y1
 	LEAQ         (CX)(R8*4), R8
 	TESTQ        $0x00000004, DI
-	JZ           stored148
+	JZ           stored165
 	VMOVUPS      X1, (R8)
 	VEXTRACTF128 $0x01, Y1, X1
 	ADDQ         $0x00000010, R8
 
-stored148:
+stored165:
 	TESTQ   $0x00000002, DI
-	JZ      stored149
+	JZ      stored166
 	VMOVLPS X1, (R8)
 	VPSRLDQ $0x08, X1, X1
 	ADDQ    $0x00000008, R8
 
-stored149:
+stored166:
 	TESTQ  $0x00000001, DI
-	JZ     stored150
+	JZ     stored167
 	VMOVSS X1, (R8)
 
-stored150:
+stored167:
 done:
 	ADDQ DX, CX
 	ADDQ SI, BX
@@ -2194,35 +2420,35 @@ tail:
 	LEAQ    (BX)(R9*4), R10
 	ANDQ    $0x00000fff, R10
 	CMPQ    R10, $0x00000fe0
-	JA      masked151
+	JA      masked168
 	VMOVUPS (BX)(R9*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded152
+	JMP     loaded169
 
-masked151:
+masked168:
 	VMASKMOVPS (BX)(R9*4), Y0, Y1
 
-loaded152:
+loaded169:
 	LEAQ         (CX)(R9*4), BX
 	TESTQ        $0x00000004, R8
-	JZ           stored153
+	JZ           stored170
 	VMOVUPS      X1, (BX)
 	VEXTRACTF128 $0x01, Y1, X1
 	ADDQ         $0x00000010, BX
 
-stored153:
+stored170:
 	TESTQ   $0x00000002, R8
-	JZ      stored154
+	JZ      stored171
 	VMOVLPS X1, (BX)
 	VPSRLDQ $0x08, X1, X1
 	ADDQ    $0x00000008, BX
 
-stored154:
+stored171:
 	TESTQ  $0x00000001, R8
-	JZ     stored155
+	JZ     stored172
 	VMOVSS X1, (BX)
 
-stored155:
+stored172:
 done:
 	ADDQ DX, CX
 	DECQ AX
@@ -2286,48 +2512,48 @@ tail:
 	LEAQ    (CX)(R9*4), R10
 	ANDQ    $0x00000fff, R10
 	CMPQ    R10, $0x00000fe0
-	JA      masked156
+	JA      masked173
 	VMOVUPS (CX)(R9*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded157
+	JMP     loaded174
 
-masked156:
+masked173:
 	VMASKMOVPS (CX)(R9*4), Y0, Y1
 
-loaded157:
+loaded174:
 	LEAQ    (BX)(R9*4), R10
 	ANDQ    $0x00000fff, R10
 	CMPQ    R10, $0x00000fe0
-	JA      masked158
+	JA      masked175
 	VMOVUPS (BX)(R9*4), Y2
 	VANDPS  Y0, Y2, Y2
-	JMP     loaded159
+	JMP     loaded176
 
-masked158:
+masked175:
 	VMASKMOVPS (BX)(R9*4), Y0, Y2
 
-loaded159:
+loaded176:
 	VADDPS       Y2, Y1, Y1
 	LEAQ         (CX)(R9*4), CX
 	TESTQ        $0x00000004, R8
-	JZ           stored160
+	JZ           stored177
 	VMOVUPS      X1, (CX)
 	VEXTRACTF128 $0x01, Y1, X1
 	ADDQ         $0x00000010, CX
 
-stored160:
+stored177:
 	TESTQ   $0x00000002, R8
-	JZ      stored161
+	JZ      stored178
 	VMOVLPS X1, (CX)
 	VPSRLDQ $0x08, X1, X1
 	ADDQ    $0x00000008, CX
 
-stored161:
+stored178:
 	TESTQ  $0x00000001, R8
-	JZ     stored162
+	JZ     stored179
 	VMOVSS X1, (CX)
 
-stored162:
+stored179:
 done:
 	ADDQ SI, BX
 	DECQ AX
@@ -2400,82 +2626,82 @@ tail:
 	LEAQ    (BX)(R10*4), R11
 	ANDQ    $0x00000fff, R11
 	CMPQ    R11, $0x00000fe0
-	JA      masked163
+	JA      masked180
 	VMOVUPS (BX)(R10*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded164
+	JMP     loaded181
 
-masked163:
+masked180:
 	VMASKMOVPS (BX)(R10*4), Y0, Y1
 
-loaded164:
+loaded181:
 	LEAQ    (SI)(R10*4), R11
 	ANDQ    $0x00000fff, R11
 	CMPQ    R11, $0x00000fe0
-	JA      masked165
+	JA      masked182
 	VMOVUPS (SI)(R10*4), Y2
 	VANDPS  Y0, Y2, Y2
-	JMP     loaded166
+	JMP     loaded183
 
-masked165:
+masked182:
 	VMASKMOVPS (SI)(R10*4), Y0, Y2
 
-loaded166:
+loaded183:
 	LEAQ    (R8)(R10*4), R11
 	ANDQ    $0x00000fff, R11
 	CMPQ    R11, $0x00000fe0
-	JA      masked167
+	JA      masked184
 	VMOVUPS (R8)(R10*4), Y3
 	VANDPS  Y0, Y3, Y3
-	JMP     loaded168
+	JMP     loaded185
 
-masked167:
+masked184:
 	VMASKMOVPS (R8)(R10*4), Y0, Y3
 
-loaded168:
+loaded185:
 	VCMPPS       $0x00, Y3, Y1, Y1
 	VANDPS       Y2, Y1, Y0
 	VANDNPS      Y2, Y1, Y2
 	LEAQ         (CX)(R10*4), R11
 	TESTQ        $0x00000004, R9
-	JZ           stored169
+	JZ           stored186
 	VMOVUPS      X0, (R11)
 	VEXTRACTF128 $0x01, Y0, X0
 	ADDQ         $0x00000010, R11
 
-stored169:
+stored186:
 	TESTQ   $0x00000002, R9
-	JZ      stored170
+	JZ      stored187
 	VMOVLPS X0, (R11)
 	VPSRLDQ $0x08, X0, X0
 	ADDQ    $0x00000008, R11
 
-stored170:
+stored187:
 	TESTQ  $0x00000001, R9
-	JZ     stored171
+	JZ     stored188
 	VMOVSS X0, (R11)
 
-stored171:
+stored188:
 	LEAQ         (SI)(R10*4), R10
 	TESTQ        $0x00000004, R9
-	JZ           stored172
+	JZ           stored189
 	VMOVUPS      X2, (R10)
 	VEXTRACTF128 $0x01, Y2, X2
 	ADDQ         $0x00000010, R10
 
-stored172:
+stored189:
 	TESTQ   $0x00000002, R9
-	JZ      stored173
+	JZ      stored190
 	VMOVLPS X2, (R10)
 	VPSRLDQ $0x08, X2, X2
 	ADDQ    $0x00000008, R10
 
-stored173:
+stored190:
 	TESTQ  $0x00000001, R9
-	JZ     stored174
+	JZ     stored191
 	VMOVSS X2, (R10)
 
-stored174:
+stored191:
 done:
 	ADDQ DX, CX
 	ADDQ DX, BX
@@ -2508,7 +2734,7 @@ vectors1:
 	VXORPS Y2, Y2, Y2
 	MOVQ   categories+48(FP), DI
 
-category175:
+category192:
 	MOVLQZX      (BX), R8
 	IMUL3Q       $0x00000024, R8, R8
 	VADDSS       (DX)(R8*1), X0, X0
@@ -2524,7 +2750,7 @@ category175:
 	VADDSS       X3, X1, X1
 	ADDQ         $0x04, BX
 	DECQ         DI
-	JNZ          category175
+	JNZ          category192
 	VMOVUPS      Y2, (CX)
 	VMULPS       Y2, Y2, Y2
 	VEXTRACTF128 $0x01, Y2, X3
@@ -2551,7 +2777,7 @@ vectors2:
 	VXORPS Y3, Y3, Y3
 	MOVQ   categories+48(FP), DI
 
-category176:
+category193:
 	MOVLQZX      (BX), R8
 	IMUL3Q       $0x00000044, R8, R8
 	VADDSS       (DX)(R8*1), X0, X0
@@ -2571,7 +2797,7 @@ category176:
 	VADDSS       X4, X1, X1
 	ADDQ         $0x04, BX
 	DECQ         DI
-	JNZ          category176
+	JNZ          category193
 	VMOVUPS      Y2, (CX)
 	VMOVUPS      Y3, 32(CX)
 	VMULPS       Y2, Y2, Y2
@@ -2602,7 +2828,7 @@ vectors3:
 	VXORPS Y4, Y4, Y4
 	MOVQ   categories+48(FP), DI
 
-category177:
+category194:
 	MOVLQZX      (BX), R8
 	IMUL3Q       $0x00000064, R8, R8
 	VADDSS       (DX)(R8*1), X0, X0
@@ -2626,7 +2852,7 @@ category177:
 	VADDSS       X5, X1, X1
 	ADDQ         $0x04, BX
 	DECQ         DI
-	JNZ          category177
+	JNZ          category194
 	VMOVUPS      Y2, (CX)
 	VMOVUPS      Y3, 32(CX)
 	VMOVUPS      Y4, 64(CX)
@@ -2661,7 +2887,7 @@ vectors4:
 	VXORPS Y5, Y5, Y5
 	MOVQ   categories+48(FP), DI
 
-category178:
+category195:
 	MOVLQZX      (BX), R8
 	IMUL3Q       $0x00000084, R8, R8
 	VADDSS       (DX)(R8*1), X0, X0
@@ -2689,7 +2915,7 @@ category178:
 	VADDSS       X6, X1, X1
 	ADDQ         $0x04, BX
 	DECQ         DI
-	JNZ          category178
+	JNZ          category195
 	VMOVUPS      Y2, (CX)
 	VMOVUPS      Y3, 32(CX)
 	VMOVUPS      Y4, 64(CX)
@@ -2750,7 +2976,7 @@ vectors1:
 	VMOVUPS      (DX), Y1
 	MOVQ         categories+48(FP), R8
 
-category179:
+category196:
 	MOVLQZX      (SI), R9
 	IMUL3Q       $0x00000024, R9, R9
 	VADDSS       (AX)(R9*1), X0, X2
@@ -2761,7 +2987,7 @@ category179:
 	VMOVUPS      Y2, 4(AX)(R9*1)
 	ADDQ         $0x04, SI
 	DECQ         R8
-	JNZ          category179
+	JNZ          category196
 	ADDQ         $0x04, CX
 	ADDQ         $0x00000020, DX
 	DECQ         DI
@@ -2775,7 +3001,7 @@ vectors2:
 	VMOVUPS      32(DX), Y2
 	MOVQ         categories+48(FP), R8
 
-category180:
+category197:
 	MOVLQZX      (SI), R9
 	IMUL3Q       $0x00000044, R9, R9
 	VADDSS       (AX)(R9*1), X0, X3
@@ -2790,7 +3016,7 @@ category180:
 	VMOVUPS      Y3, 36(AX)(R9*1)
 	ADDQ         $0x04, SI
 	DECQ         R8
-	JNZ          category180
+	JNZ          category197
 	ADDQ         $0x04, CX
 	ADDQ         $0x00000040, DX
 	DECQ         DI
@@ -2805,7 +3031,7 @@ vectors3:
 	VMOVUPS      64(DX), Y3
 	MOVQ         categories+48(FP), R8
 
-category181:
+category198:
 	MOVLQZX      (SI), R9
 	IMUL3Q       $0x00000064, R9, R9
 	VADDSS       (AX)(R9*1), X0, X4
@@ -2824,7 +3050,7 @@ category181:
 	VMOVUPS      Y4, 68(AX)(R9*1)
 	ADDQ         $0x04, SI
 	DECQ         R8
-	JNZ          category181
+	JNZ          category198
 	ADDQ         $0x04, CX
 	ADDQ         $0x00000060, DX
 	DECQ         DI
@@ -2840,7 +3066,7 @@ vectors4:
 	VMOVUPS      96(DX), Y4
 	MOVQ         categories+48(FP), R8
 
-category182:
+category199:
 	MOVLQZX      (SI), R9
 	IMUL3Q       $0x00000084, R9, R9
 	VADDSS       (AX)(R9*1), X0, X5
@@ -2863,7 +3089,7 @@ category182:
 	VMOVUPS      Y5, 100(AX)(R9*1)
 	ADDQ         $0x04, SI
 	DECQ         R8
-	JNZ          category182
+	JNZ          category199
 	ADDQ         $0x04, CX
 	ADDQ         $0x00000080, DX
 	DECQ         DI
@@ -3039,15 +3265,15 @@ tail:
 	LEAQ    (DX)(BX*4), SI
 	ANDQ    $0x00000fff, SI
 	CMPQ    SI, $0x00000fe0
-	JA      masked183
+	JA      masked200
 	VMOVUPS (DX)(BX*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded184
+	JMP     loaded201
 
-masked183:
+masked200:
 	VMASKMOVPS (DX)(BX*4), Y0, Y1
 
-loaded184:
+loaded201:
 	VMOVAPS Y1, Y0
 
 	// Clamp. A NaN propagates because it is the second source.
@@ -3086,24 +3312,24 @@ loaded184:
 	VMULPS       Y1, Y0, Y0
 	LEAQ         (CX)(BX*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored185
+	JZ           stored202
 	VMOVUPS      X0, (CX)
 	VEXTRACTF128 $0x01, Y0, X0
 	ADDQ         $0x00000010, CX
 
-stored185:
+stored202:
 	TESTQ   $0x00000002, AX
-	JZ      stored186
+	JZ      stored203
 	VMOVLPS X0, (CX)
 	VPSRLDQ $0x08, X0, X0
 	ADDQ    $0x00000008, CX
 
-stored186:
+stored203:
 	TESTQ  $0x00000001, AX
-	JZ     stored187
+	JZ     stored204
 	VMOVSS X0, (CX)
 
-stored187:
+stored204:
 done:
 	VZEROUPPER
 	RET
@@ -3385,15 +3611,15 @@ tail:
 	LEAQ    (DX)(BX*4), SI
 	ANDQ    $0x00000fff, SI
 	CMPQ    SI, $0x00000fe0
-	JA      masked188
+	JA      masked205
 	VMOVUPS (DX)(BX*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded189
+	JMP     loaded206
 
-masked188:
+masked205:
 	VMASKMOVPS (DX)(BX*4), Y0, Y1
 
-loaded189:
+loaded206:
 	VMOVAPS Y1, Y0
 
 	// Scale denormal numbers by 2^23.
@@ -3439,24 +3665,24 @@ loaded189:
 	VORPS        Y1, Y3, Y0
 	LEAQ         (CX)(BX*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored190
+	JZ           stored207
 	VMOVUPS      X0, (CX)
 	VEXTRACTF128 $0x01, Y0, X0
 	ADDQ         $0x00000010, CX
 
-stored190:
+stored207:
 	TESTQ   $0x00000002, AX
-	JZ      stored191
+	JZ      stored208
 	VMOVLPS X0, (CX)
 	VPSRLDQ $0x08, X0, X0
 	ADDQ    $0x00000008, CX
 
-stored191:
+stored208:
 	TESTQ  $0x00000001, AX
-	JZ     stored192
+	JZ     stored209
 	VMOVSS X0, (CX)
 
-stored192:
+stored209:
 done:
 	VZEROUPPER
 	RET
@@ -3753,15 +3979,15 @@ tail:
 	LEAQ    (DX)(BX*4), SI
 	ANDQ    $0x00000fff, SI
 	CMPQ    SI, $0x00000fe0
-	JA      masked193
+	JA      masked210
 	VMOVUPS (DX)(BX*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded194
+	JMP     loaded211
 
-masked193:
+masked210:
 	VMASKMOVPS (DX)(BX*4), Y0, Y1
 
-loaded194:
+loaded211:
 	VMOVAPS Y1, Y0
 
 	// y = max(-2|x|, -40). A NaN propagates because it is the second source.
@@ -3802,24 +4028,24 @@ loaded194:
 	VORPS        Y1, Y3, Y0
 	LEAQ         (CX)(BX*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored195
+	JZ           stored212
 	VMOVUPS      X0, (CX)
 	VEXTRACTF128 $0x01, Y0, X0
 	ADDQ         $0x00000010, CX
 
-stored195:
+stored212:
 	TESTQ   $0x00000002, AX
-	JZ      stored196
+	JZ      stored213
 	VMOVLPS X0, (CX)
 	VPSRLDQ $0x08, X0, X0
 	ADDQ    $0x00000008, CX
 
-stored196:
+stored213:
 	TESTQ  $0x00000001, AX
-	JZ     stored197
+	JZ     stored214
 	VMOVSS X0, (CX)
 
-stored197:
+stored214:
 done:
 	VZEROUPPER
 	RET
@@ -4017,15 +4243,15 @@ tail:
 	LEAQ    (DX)(BX*4), SI
 	ANDQ    $0x00000fff, SI
 	CMPQ    SI, $0x00000fe0
-	JA      masked198
+	JA      masked215
 	VMOVUPS (DX)(BX*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded199
+	JMP     loaded216
 
-masked198:
+masked215:
 	VMASKMOVPS (DX)(BX*4), Y0, Y1
 
-loaded199:
+loaded216:
 	VMOVAPS Y1, Y0
 	VORPS   lanes_80000000<>+0(SB), Y0, Y1
 
@@ -4073,24 +4299,24 @@ loaded199:
 	VDIVPS       Y1, Y2, Y0
 	LEAQ         (CX)(BX*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored200
+	JZ           stored217
 	VMOVUPS      X0, (CX)
 	VEXTRACTF128 $0x01, Y0, X0
 	ADDQ         $0x00000010, CX
 
-stored200:
+stored217:
 	TESTQ   $0x00000002, AX
-	JZ      stored201
+	JZ      stored218
 	VMOVLPS X0, (CX)
 	VPSRLDQ $0x08, X0, X0
 	ADDQ    $0x00000008, CX
 
-stored201:
+stored218:
 	TESTQ  $0x00000001, AX
-	JZ     stored202
+	JZ     stored219
 	VMOVSS X0, (CX)
 
-stored202:
+stored219:
 done:
 	VZEROUPPER
 	RET
@@ -4143,102 +4369,102 @@ tail:
 	LEAQ    (CX)(BX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fe0
-	JA      masked203
+	JA      masked220
 	VMOVUPS (CX)(BX*4), Y8
 	VANDPS  Y4, Y8, Y8
-	JMP     loaded204
+	JMP     loaded221
 
-masked203:
+masked220:
 	VMASKMOVPS (CX)(BX*4), Y4, Y8
 
-loaded204:
+loaded221:
 	LEAQ    (DX)(BX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fe0
-	JA      masked205
+	JA      masked222
 	VMOVUPS (DX)(BX*4), Y9
 	VANDPS  Y4, Y9, Y9
-	JMP     loaded206
+	JMP     loaded223
 
-masked205:
+masked222:
 	VMASKMOVPS (DX)(BX*4), Y4, Y9
 
-loaded206:
+loaded223:
 	VFMADD231PS Y8, Y9, Y0
 	LEAQ        (CX)(BX*4), AX
 	ANDQ        $0x00000fff, AX
 	CMPQ        AX, $0x00000fc0
-	JA          masked207
+	JA          masked224
 	VMOVUPS     32(CX)(BX*4), Y4
 	VANDPS      Y5, Y4, Y4
-	JMP         loaded208
+	JMP         loaded225
 
-masked207:
+masked224:
 	VMASKMOVPS 32(CX)(BX*4), Y5, Y4
 
-loaded208:
+loaded225:
 	LEAQ    (DX)(BX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fc0
-	JA      masked209
+	JA      masked226
 	VMOVUPS 32(DX)(BX*4), Y8
 	VANDPS  Y5, Y8, Y8
-	JMP     loaded210
+	JMP     loaded227
 
-masked209:
+masked226:
 	VMASKMOVPS 32(DX)(BX*4), Y5, Y8
 
-loaded210:
+loaded227:
 	VFMADD231PS Y4, Y8, Y1
 	LEAQ        (CX)(BX*4), AX
 	ANDQ        $0x00000fff, AX
 	CMPQ        AX, $0x00000fa0
-	JA          masked211
+	JA          masked228
 	VMOVUPS     64(CX)(BX*4), Y4
 	VANDPS      Y6, Y4, Y4
-	JMP         loaded212
+	JMP         loaded229
 
-masked211:
+masked228:
 	VMASKMOVPS 64(CX)(BX*4), Y6, Y4
 
-loaded212:
+loaded229:
 	LEAQ    (DX)(BX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fa0
-	JA      masked213
+	JA      masked230
 	VMOVUPS 64(DX)(BX*4), Y5
 	VANDPS  Y6, Y5, Y5
-	JMP     loaded214
+	JMP     loaded231
 
-masked213:
+masked230:
 	VMASKMOVPS 64(DX)(BX*4), Y6, Y5
 
-loaded214:
+loaded231:
 	VFMADD231PS Y4, Y5, Y2
 	LEAQ        (CX)(BX*4), AX
 	ANDQ        $0x00000fff, AX
 	CMPQ        AX, $0x00000f80
-	JA          masked215
+	JA          masked232
 	VMOVUPS     96(CX)(BX*4), Y4
 	VANDPS      Y7, Y4, Y4
-	JMP         loaded216
+	JMP         loaded233
 
-masked215:
+masked232:
 	VMASKMOVPS 96(CX)(BX*4), Y7, Y4
 
-loaded216:
+loaded233:
 	LEAQ    (DX)(BX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000f80
-	JA      masked217
+	JA      masked234
 	VMOVUPS 96(DX)(BX*4), Y5
 	VANDPS  Y7, Y5, Y5
-	JMP     loaded218
+	JMP     loaded235
 
-masked217:
+masked234:
 	VMASKMOVPS 96(DX)(BX*4), Y7, Y5
 
-loaded218:
+loaded235:
 	VFMADD231PS Y4, Y5, Y3
 
 done:
@@ -4299,54 +4525,54 @@ tail:
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fe0
-	JA      masked219
+	JA      masked236
 	VMOVUPS (CX)(DX*4), Y8
 	VANDPS  Y4, Y8, Y8
-	JMP     loaded220
+	JMP     loaded237
 
-masked219:
+masked236:
 	VMASKMOVPS (CX)(DX*4), Y4, Y8
 
-loaded220:
+loaded237:
 	VADDPS  Y8, Y0, Y0
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fc0
-	JA      masked221
+	JA      masked238
 	VMOVUPS 32(CX)(DX*4), Y4
 	VANDPS  Y5, Y4, Y4
-	JMP     loaded222
+	JMP     loaded239
 
-masked221:
+masked238:
 	VMASKMOVPS 32(CX)(DX*4), Y5, Y4
 
-loaded222:
+loaded239:
 	VADDPS  Y4, Y1, Y1
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fa0
-	JA      masked223
+	JA      masked240
 	VMOVUPS 64(CX)(DX*4), Y4
 	VANDPS  Y6, Y4, Y4
-	JMP     loaded224
+	JMP     loaded241
 
-masked223:
+masked240:
 	VMASKMOVPS 64(CX)(DX*4), Y6, Y4
 
-loaded224:
+loaded241:
 	VADDPS  Y4, Y2, Y2
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000f80
-	JA      masked225
+	JA      masked242
 	VMOVUPS 96(CX)(DX*4), Y4
 	VANDPS  Y7, Y4, Y4
-	JMP     loaded226
+	JMP     loaded243
 
-masked225:
+masked242:
 	VMASKMOVPS 96(CX)(DX*4), Y7, Y4
 
-loaded226:
+loaded243:
 	VADDPS Y4, Y3, Y3
 
 done:
@@ -4411,57 +4637,57 @@ tail:
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fe0
-	JA      masked227
+	JA      masked244
 	VMOVUPS (CX)(DX*4), Y8
 	VANDPS  Y4, Y8, Y8
-	JMP     loaded228
+	JMP     loaded245
 
-masked227:
+masked244:
 	VMASKMOVPS (CX)(DX*4), Y4, Y8
 
-loaded228:
+loaded245:
 	VSUBPS  Y8, Y8, Y8
 	VORPS   Y8, Y0, Y0
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fc0
-	JA      masked229
+	JA      masked246
 	VMOVUPS 32(CX)(DX*4), Y4
 	VANDPS  Y5, Y4, Y4
-	JMP     loaded230
+	JMP     loaded247
 
-masked229:
+masked246:
 	VMASKMOVPS 32(CX)(DX*4), Y5, Y4
 
-loaded230:
+loaded247:
 	VSUBPS  Y4, Y4, Y4
 	VORPS   Y4, Y1, Y1
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fa0
-	JA      masked231
+	JA      masked248
 	VMOVUPS 64(CX)(DX*4), Y4
 	VANDPS  Y6, Y4, Y4
-	JMP     loaded232
+	JMP     loaded249
 
-masked231:
+masked248:
 	VMASKMOVPS 64(CX)(DX*4), Y6, Y4
 
-loaded232:
+loaded249:
 	VSUBPS  Y4, Y4, Y4
 	VORPS   Y4, Y2, Y2
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000f80
-	JA      masked233
+	JA      masked250
 	VMOVUPS 96(CX)(DX*4), Y4
 	VANDPS  Y7, Y4, Y4
-	JMP     loaded234
+	JMP     loaded251
 
-masked233:
+masked250:
 	VMASKMOVPS 96(CX)(DX*4), Y7, Y4
 
-loaded234:
+loaded251:
 	VSUBPS Y4, Y4, Y4
 	VORPS  Y4, Y3, Y3
 
@@ -4522,57 +4748,57 @@ tail:
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fe0
-	JA      masked235
+	JA      masked252
 	VMOVUPS (CX)(DX*4), Y8
 	VANDPS  Y4, Y8, Y8
-	JMP     loaded236
+	JMP     loaded253
 
-masked235:
+masked252:
 	VMASKMOVPS (CX)(DX*4), Y4, Y8
 
-loaded236:
+loaded253:
 	VANDPS  lanes_7fffffff<>+0(SB), Y8, Y8
 	VMAXPS  Y8, Y0, Y0
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fc0
-	JA      masked237
+	JA      masked254
 	VMOVUPS 32(CX)(DX*4), Y4
 	VANDPS  Y5, Y4, Y4
-	JMP     loaded238
+	JMP     loaded255
 
-masked237:
+masked254:
 	VMASKMOVPS 32(CX)(DX*4), Y5, Y4
 
-loaded238:
+loaded255:
 	VANDPS  lanes_7fffffff<>+0(SB), Y4, Y4
 	VMAXPS  Y4, Y1, Y1
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fa0
-	JA      masked239
+	JA      masked256
 	VMOVUPS 64(CX)(DX*4), Y4
 	VANDPS  Y6, Y4, Y4
-	JMP     loaded240
+	JMP     loaded257
 
-masked239:
+masked256:
 	VMASKMOVPS 64(CX)(DX*4), Y6, Y4
 
-loaded240:
+loaded257:
 	VANDPS  lanes_7fffffff<>+0(SB), Y4, Y4
 	VMAXPS  Y4, Y2, Y2
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000f80
-	JA      masked241
+	JA      masked258
 	VMOVUPS 96(CX)(DX*4), Y4
 	VANDPS  Y7, Y4, Y4
-	JMP     loaded242
+	JMP     loaded259
 
-masked241:
+masked258:
 	VMASKMOVPS 96(CX)(DX*4), Y7, Y4
 
-loaded242:
+loaded259:
 	VANDPS lanes_7fffffff<>+0(SB), Y4, Y4
 	VMAXPS Y4, Y3, Y3
 
@@ -4634,60 +4860,60 @@ tail:
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fe0
-	JA      masked243
+	JA      masked260
 	VMOVUPS (CX)(DX*4), Y8
 	VANDPS  Y4, Y8, Y8
-	JMP     loaded244
+	JMP     loaded261
 
-masked243:
+masked260:
 	VMASKMOVPS (CX)(DX*4), Y4, Y8
 
-loaded244:
+loaded261:
 	VMOVUPS   lanes_ff800000<>+0(SB), Y9
 	VBLENDVPS Y4, Y8, Y9, Y8
 	VMAXPS    Y8, Y0, Y0
 	LEAQ      (CX)(DX*4), AX
 	ANDQ      $0x00000fff, AX
 	CMPQ      AX, $0x00000fc0
-	JA        masked245
+	JA        masked262
 	VMOVUPS   32(CX)(DX*4), Y4
 	VANDPS    Y5, Y4, Y4
-	JMP       loaded246
+	JMP       loaded263
 
-masked245:
+masked262:
 	VMASKMOVPS 32(CX)(DX*4), Y5, Y4
 
-loaded246:
+loaded263:
 	VMOVUPS   lanes_ff800000<>+0(SB), Y8
 	VBLENDVPS Y5, Y4, Y8, Y4
 	VMAXPS    Y4, Y1, Y1
 	LEAQ      (CX)(DX*4), AX
 	ANDQ      $0x00000fff, AX
 	CMPQ      AX, $0x00000fa0
-	JA        masked247
+	JA        masked264
 	VMOVUPS   64(CX)(DX*4), Y4
 	VANDPS    Y6, Y4, Y4
-	JMP       loaded248
+	JMP       loaded265
 
-masked247:
+masked264:
 	VMASKMOVPS 64(CX)(DX*4), Y6, Y4
 
-loaded248:
+loaded265:
 	VMOVUPS   lanes_ff800000<>+0(SB), Y5
 	VBLENDVPS Y6, Y4, Y5, Y4
 	VMAXPS    Y4, Y2, Y2
 	LEAQ      (CX)(DX*4), AX
 	ANDQ      $0x00000fff, AX
 	CMPQ      AX, $0x00000f80
-	JA        masked249
+	JA        masked266
 	VMOVUPS   96(CX)(DX*4), Y4
 	VANDPS    Y7, Y4, Y4
-	JMP       loaded250
+	JMP       loaded267
 
-masked249:
+masked266:
 	VMASKMOVPS 96(CX)(DX*4), Y7, Y4
 
-loaded250:
+loaded267:
 	VMOVUPS   lanes_ff800000<>+0(SB), Y5
 	VBLENDVPS Y7, Y4, Y5, Y4
 	VMAXPS    Y4, Y3, Y3
@@ -9727,27 +9953,27 @@ tail:
 	LEAQ    (BX)(DI*4), R8
 	ANDQ    $0x00000fff, R8
 	CMPQ    R8, $0x00000fe0
-	JA      masked251
+	JA      masked268
 	VMOVUPS (BX)(DI*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded252
+	JMP     loaded269
 
-masked251:
+masked268:
 	VMASKMOVPS (BX)(DI*4), Y0, Y1
 
-loaded252:
+loaded269:
 	LEAQ    (SI)(DI*4), BX
 	ANDQ    $0x00000fff, BX
 	CMPQ    BX, $0x00000fe0
-	JA      masked253
+	JA      masked270
 	VMOVUPS (SI)(DI*4), Y2
 	VANDPS  Y0, Y2, Y2
-	JMP     loaded254
+	JMP     loaded271
 
-masked253:
+masked270:
 	VMASKMOVPS (SI)(DI*4), Y0, Y2
 
-loaded254:
+loaded271:
 	// isRight = (x ^ label<<31) >> 31
 	VPSLLD $0x1f, Y2, Y2
 	VXORPS Y1, Y2, Y2
@@ -9759,44 +9985,44 @@ loaded254:
 	VANDNPS      Y1, Y2, Y1
 	LEAQ         (CX)(DI*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored255
+	JZ           stored272
 	VMOVUPS      X0, (CX)
 	VEXTRACTF128 $0x01, Y0, X0
 	ADDQ         $0x00000010, CX
 
-stored255:
+stored272:
 	TESTQ   $0x00000002, AX
-	JZ      stored256
+	JZ      stored273
 	VMOVLPS X0, (CX)
 	VPSRLDQ $0x08, X0, X0
 	ADDQ    $0x00000008, CX
 
-stored256:
+stored273:
 	TESTQ  $0x00000001, AX
-	JZ     stored257
+	JZ     stored274
 	VMOVSS X0, (CX)
 
-stored257:
+stored274:
 	LEAQ         (DX)(DI*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored258
+	JZ           stored275
 	VMOVUPS      X1, (CX)
 	VEXTRACTF128 $0x01, Y1, X1
 	ADDQ         $0x00000010, CX
 
-stored258:
+stored275:
 	TESTQ   $0x00000002, AX
-	JZ      stored259
+	JZ      stored276
 	VMOVLPS X1, (CX)
 	VPSRLDQ $0x08, X1, X1
 	ADDQ    $0x00000008, CX
 
-stored259:
+stored276:
 	TESTQ  $0x00000001, AX
-	JZ     stored260
+	JZ     stored277
 	VMOVSS X1, (CX)
 
-stored260:
+stored277:
 done:
 	VZEROUPPER
 	RET
@@ -9843,39 +10069,39 @@ tail:
 	LEAQ    (DX)(DI*4), R8
 	ANDQ    $0x00000fff, R8
 	CMPQ    R8, $0x00000fe0
-	JA      masked261
+	JA      masked278
 	VMOVUPS (DX)(DI*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded262
+	JMP     loaded279
 
-masked261:
+masked278:
 	VMASKMOVPS (DX)(DI*4), Y0, Y1
 
-loaded262:
+loaded279:
 	LEAQ    (BX)(DI*4), R8
 	ANDQ    $0x00000fff, R8
 	CMPQ    R8, $0x00000fe0
-	JA      masked263
+	JA      masked280
 	VMOVUPS (BX)(DI*4), Y2
 	VANDPS  Y0, Y2, Y2
-	JMP     loaded264
+	JMP     loaded281
 
-masked263:
+masked280:
 	VMASKMOVPS (BX)(DI*4), Y0, Y2
 
-loaded264:
+loaded281:
 	LEAQ    (SI)(DI*4), BX
 	ANDQ    $0x00000fff, BX
 	CMPQ    BX, $0x00000fe0
-	JA      masked265
+	JA      masked282
 	VMOVUPS (SI)(DI*4), Y3
 	VANDPS  Y0, Y3, Y3
-	JMP     loaded266
+	JMP     loaded283
 
-masked265:
+masked282:
 	VMASKMOVPS (SI)(DI*4), Y0, Y3
 
-loaded266:
+loaded283:
 	// numerator = 1 where x > 0, else e
 	VCMPPS    $0x1e, lanes_00000000<>+0(SB), Y2, Y2
 	VBLENDVPS Y2, lanes_3f800000<>+0(SB), Y1, Y0
@@ -9887,44 +10113,44 @@ loaded266:
 	VSUBPS       Y3, Y0, Y0
 	LEAQ         (CX)(DI*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored267
+	JZ           stored284
 	VMOVUPS      X0, (CX)
 	VEXTRACTF128 $0x01, Y0, X0
 	ADDQ         $0x00000010, CX
 
-stored267:
+stored284:
 	TESTQ   $0x00000002, AX
-	JZ      stored268
+	JZ      stored285
 	VMOVLPS X0, (CX)
 	VPSRLDQ $0x08, X0, X0
 	ADDQ    $0x00000008, CX
 
-stored268:
+stored285:
 	TESTQ  $0x00000001, AX
-	JZ     stored269
+	JZ     stored286
 	VMOVSS X0, (CX)
 
-stored269:
+stored286:
 	LEAQ         (DX)(DI*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored270
+	JZ           stored287
 	VMOVUPS      X1, (CX)
 	VEXTRACTF128 $0x01, Y1, X1
 	ADDQ         $0x00000010, CX
 
-stored270:
+stored287:
 	TESTQ   $0x00000002, AX
-	JZ      stored271
+	JZ      stored288
 	VMOVLPS X1, (CX)
 	VPSRLDQ $0x08, X1, X1
 	ADDQ    $0x00000008, CX
 
-stored271:
+stored288:
 	TESTQ  $0x00000001, AX
-	JZ     stored272
+	JZ     stored289
 	VMOVSS X1, (CX)
 
-stored272:
+stored289:
 done:
 	VZEROUPPER
 	RET
@@ -10061,54 +10287,54 @@ tail:
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fe0
-	JA      masked273
+	JA      masked290
 	VMOVUPS (CX)(DX*4), Y8
 	VANDPS  Y4, Y8, Y8
-	JMP     loaded274
+	JMP     loaded291
 
-masked273:
+masked290:
 	VMASKMOVPS (CX)(DX*4), Y4, Y8
 
-loaded274:
+loaded291:
 	VPMAXUD Y8, Y0, Y0
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fc0
-	JA      masked275
+	JA      masked292
 	VMOVUPS 32(CX)(DX*4), Y4
 	VANDPS  Y5, Y4, Y4
-	JMP     loaded276
+	JMP     loaded293
 
-masked275:
+masked292:
 	VMASKMOVPS 32(CX)(DX*4), Y5, Y4
 
-loaded276:
+loaded293:
 	VPMAXUD Y4, Y1, Y1
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fa0
-	JA      masked277
+	JA      masked294
 	VMOVUPS 64(CX)(DX*4), Y4
 	VANDPS  Y6, Y4, Y4
-	JMP     loaded278
+	JMP     loaded295
 
-masked277:
+masked294:
 	VMASKMOVPS 64(CX)(DX*4), Y6, Y4
 
-loaded278:
+loaded295:
 	VPMAXUD Y4, Y2, Y2
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000f80
-	JA      masked279
+	JA      masked296
 	VMOVUPS 96(CX)(DX*4), Y4
 	VANDPS  Y7, Y4, Y4
-	JMP     loaded280
+	JMP     loaded297
 
-masked279:
+masked296:
 	VMASKMOVPS 96(CX)(DX*4), Y7, Y4
 
-loaded280:
+loaded297:
 	VPMAXUD Y4, Y3, Y3
 
 done:

@@ -80,4 +80,7 @@ func adamNEON(w, m, v, g []float32, rate, epsilon, beta1, oneMinusBeta1, correct
 func ftrlNEON(w, z, n, g []float32, invRate, beta, initScale, l1, l2 float32)
 
 //go:noescape
+func incrementalFTRLNEON(w, z, n, g []float32, invRate, beta, l1, l2 float32)
+
+//go:noescape
 func fingerprintNEON(lanes *[32]uint32, words []uint32, factor uint32)

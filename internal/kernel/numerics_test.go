@@ -41,6 +41,7 @@ func TestNumericsGoldenDigests(t *testing.T) {
 		"Adam":                "68f576f3d4a224ce",
 		"FTRL":                "16d30ed88a740a24",
 		"FTRL from the start": "2c08b5628ae53e66",
+		"IncrementalFTRL":     "e34b5276fc83d6f0",
 		"Softmax":             "a35e1495f9edc05e",
 		"SoftmaxCrossEntropy": "e1f96869f7c14697",
 		"Gemm":                "6f18db272240221d",

@@ -155,3 +155,58 @@ TEXT ·ftrlNEON(SB), NOSPLIT, $0-116
 	VMOV V19.B16, V22.B16 // l1, because the loop changes the sign of V19.B16
 	EACH(FTRL_STEP)
 	RET
+
+#define INCREMENTAL_FTRL_STEP(MOVE, SIZE) \
+	MOVE (R1), F0                 \
+	MOVE (R2), F1                 \
+	MOVE (R3), F2                 \
+	MOVE.P SIZE(R4), F3           \
+	FABS4(1, 4)                   \
+	FCMGT4(22, 4, 4)              \
+	VBIT V21.B16, V1.B16, V19.B16 \
+	VBIT V4.B16, V19.B16, V1.B16  \ // z = copySign(l1, z) if |z| > l1
+	VBIT V21.B16, V0.B16, V19.B16 \
+	FNEG4(19, 5)                  \
+	FCMEQZ4(0, 4)                 \
+	VBIT V4.B16, V1.B16, V5.B16   \ // r = z if w == 0, else -copySign(l1, w)
+	FMUL4(3, 3, 4)                \
+	FADD4(2, 4, 2)                \ // n = g*g + n
+	MOVE.P F2, SIZE(R3)           \
+	FSQRT4(2, 2)                  \
+	FADD4(2, 17, 2)               \
+	FMUL4(16, 2, 2)               \
+	FADD4(20, 2, 2)               \ // d = (beta+√n)*invRate + l2
+	FADD4(3, 5, 1)                \
+	FMUL4(0, 2, 4)                \
+	FSUB4(4, 1, 1)                \ // z = r + g - d*w
+	MOVE.P F1, SIZE(R2)           \
+	VBIT V21.B16, V1.B16, V19.B16 \
+	FSUB4(5, 19, 5)               \
+	FSUB4(3, 5, 5)                \
+	FDIV4(2, 5, 5)                \
+	FADD4(5, 0, 0)                \ // w += (copySign(l1, z) - r - g) / d
+	FABS4(1, 1)                   \
+	FCMGT4(22, 1, 1)              \
+	VAND V1.B16, V0.B16, V0.B16   \ // w = 0 unless |z| > l1
+	MOVE.P F0, SIZE(R1)
+
+// func incrementalFTRLNEON(w, z, n, g []float32, invRate, beta, l1, l2 float32)
+TEXT ·incrementalFTRLNEON(SB), NOSPLIT, $0-112
+	MOVD w_len+8(FP), R0
+	MOVD w_base+0(FP), R1
+	MOVD z_base+24(FP), R2
+	MOVD n_base+48(FP), R3
+	MOVD g_base+72(FP), R4
+	FMOVS invRate+96(FP), F16
+	VDUP V16.S[0], V16.S4
+	FMOVS beta+100(FP), F17
+	VDUP V17.S[0], V17.S4
+	FMOVS l1+104(FP), F19
+	VDUP V19.S[0], V19.S4
+	FMOVS l2+108(FP), F20
+	VDUP V20.S[0], V20.S4
+	MOVW $0x80000000, R5
+	VDUP R5, V21.S4 // the sign bit
+	VMOV V19.B16, V22.B16 // l1, because the loop changes the sign of V19.B16
+	EACH(INCREMENTAL_FTRL_STEP)
+	RET

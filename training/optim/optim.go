@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel"
 )
 
@@ -19,6 +20,8 @@ type Optimizer struct {
 	priorUpdates uint64
 	// noDecay is by tensor; see WithoutDecay. The pointer keeps Optimizer comparable.
 	noDecay *[]bool
+	// recomputesFTRL is set before edition.IncrementalFTRL.
+	recomputesFTRL bool
 }
 
 // New validates a spec and fills in its defaults.
@@ -90,6 +93,12 @@ func (o Optimizer) After(updates uint64) Optimizer {
 	return o
 }
 
+// ForEdition returns an optimizer that follows the rules of an edition. The default is the newest.
+func (o Optimizer) ForEdition(e edition.Edition) Optimizer {
+	o.recomputesFTRL = o.spec.Name == "ftrl" && !e.Has(edition.IncrementalFTRL)
+	return o
+}
+
 // Update computes the values of a version, counted from 1, from those of the previous version and the mean gradient.
 // state has Slots() slices. All slices have equal length, must not overlap, and are overwritten. The update count
 // derives from version, so there is no hidden state.
@@ -120,6 +129,8 @@ type Step struct {
 	count             int // updates so far
 	// l1 is premultiplied by the rate. l1 and l2 are both 0 for ftrl, whose kernel applies them.
 	l1, l2 float32
+	// recomputesFTRL is that of the Optimizer.
+	recomputesFTRL bool
 }
 
 // Step prepares the update that produces version, for state that was 0 at baseVersion. The learning rate schedule
@@ -132,6 +143,7 @@ func (o *Optimizer) Step(baseVersion, version uint64) Step {
 	part := rate * float32(partsPerUpdate) / float32(parts)
 	step := Step{
 		spec: s, rate: part, decayFactor: 1 - float32(part*s.WeightDecay), count: int(o.priorUpdates + (version-baseVersion+partsPerUpdate-1)/partsPerUpdate),
+		recomputesFTRL: o.recomputesFTRL,
 	}
 	if s.Name == "adagrad" || s.Name == rowwiseAdagrad || s.Name == "ftrl" {
 		step.rate = rate // Their effective rate already decays with the number of updates.
@@ -165,7 +177,11 @@ func (st *Step) Update(values []float32, state [][]float32, gradient []float32) 
 			}
 		}
 	case "ftrl":
-		kernel.FTRL(values, state[0], state[1], gradient, st.rate, s.Beta, s.L1, s.L2)
+		if st.recomputesFTRL {
+			kernel.FTRL(values, state[0], state[1], gradient, st.rate, s.Beta, s.L1, s.L2)
+		} else {
+			kernel.IncrementalFTRL(values, state[0], state[1], gradient, st.rate, s.Beta, s.L1, s.L2)
+		}
 	default:
 		if !s.IsTorch() { // Torch optimizers do nothing without a Group.
 			panic(fmt.Sprintf("optim: unknown optimizer %q", s.Name)) // New rejects other names.

@@ -187,6 +187,52 @@ var simpleLoops = []elementwise{
 		},
 	},
 	{
+		name:      "incrementalFTRLAVX2",
+		signature: "func(w, z, n, g []float32, invRate, beta, l1, l2 float32)",
+		doc:       "incrementalFTRLAVX2 is the vectorized incrementalFTRLPortable.",
+		streams:   []stream{{"w", read | write}, {"z", read | write}, {"n", read | write}, {"g", read}},
+		scalars:   []string{"invRate", "beta", "l1", "l2"},
+		vectors:   1,
+		body: func(x []group, s []VecVirtual) {
+			w, z, n, g := x[0], x[1], x[2], x[3]
+			invRate, beta, l1, l2 := s[0], s[1], s[2], s[3]
+			sign, r, d, u, v := constantBits(1<<31), g.newLike(), g.newLike(), g.newLike(), g.newLike()
+			compareWithL1 := func() {
+				Comment("u = copySign(l1, z); v = |z| > l1")
+				emitEach(VANDPS, sign, z, u)
+				emitEach(VXORPS, u, z, v)
+				emitEach(VCMPPS, greater, l1, v, v)
+				emitEach(VORPS, l1, u, u)
+			}
+			compareWithL1()
+			emitEach(blend, v, u, z, z)
+			Comment("r = -copySign(l1, w) where w != 0, else z clamped")
+			emitEach(VXORPS, v, v, v)
+			emitEach(VCMPPS, notEqual, w, v, v)
+			emitEach(VANDNPS, sign, w, u)
+			emitEach(VORPS, l1, u, u)
+			emitEach(blend, v, u, z, r)
+			Comment("n = g*g + n; d = (beta+sqrt(n))*invRate + l2")
+			emitEach(VMULPS, g, g, u)
+			emitEach(VADDPS, u, n, n)
+			emitEach(VSQRTPS, n, d)
+			emitEach(VADDPS, beta, d, d)
+			emitEach(VMULPS, invRate, d, d)
+			emitEach(VADDPS, l2, d, d)
+			Comment("z = r + g - d*w")
+			emitEach(VMULPS, w, d, u)
+			emitEach(VADDPS, g, r, z)
+			emitEach(VSUBPS, u, z, z)
+			compareWithL1()
+			Comment("w = w + (u - r - g) / d where v, else 0")
+			emitEach(VSUBPS, r, u, u)
+			emitEach(VSUBPS, g, u, u)
+			emitEach(VDIVPS, d, u, u)
+			emitEach(VADDPS, u, w, u)
+			emitEach(VANDPS, v, u, w)
+		},
+	},
+	{
 		name:       "adamAVX2",
 		signature:  "func(w, m, v, g []float32, rate, epsilon, beta1, share1, scale1, beta2, share2, scale2 float32)",
 		doc:        "adamAVX2 is the vectorized adamPortable.",

@@ -108,12 +108,12 @@ func New(config workflow.TrainConfig, seed, updates uint64) (*Spec, error) {
 	return s, s.addTables(optimizer, updates)
 }
 
-// forJob adapts an optimizer to the mode of the job, and to the updates that preceded it.
+// forJob adapts an optimizer to the mode and the edition of the job, and to the updates that preceded it.
 func (s *Spec) forJob(o optim.Optimizer, updates uint64) optim.Optimizer {
 	if s.Mode == Async {
 		o = o.Async(s.Config.Replicas)
 	}
-	return o.After(updates)
+	return o.After(updates).ForEdition(s.Config.Data.Schema.Edition)
 }
 
 // CheckModel returns an error if a job's settings conflict with each other, or with the model that was built from them.

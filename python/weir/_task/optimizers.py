@@ -21,6 +21,7 @@ SETTINGS: dict[str, dict[str, float]] = {
 }
 REPLACE = "replace"  # a pseudo-optimizer that overwrites each value with the summed gradient
 NOT_PUSHED = np.float32(-0.0)  # With REPLACE, this gradient leaves a value unchanged. A sum is -0 only if all of its terms are.
+MIN_FTRL_RATE = np.float32(1e-20)  # FTRL divides by the rate.
 COMMON = ("l1", "l2", "weight_decay")
 # The torch.optim optimizers that the servers implement, with the number of state values per parameter.
 TORCH_SLOTS = {
@@ -72,6 +73,7 @@ class Optimizer:
         a, b = self.state
         rate = np.float32((group["rate"] if group else self.rate) * self._rate_multiplier(step))
         if self.name == "ftrl":
+            w *= np.float32(1 - rate * s["weight_decay"])
             self._ftrl(rate, w, g)
             return
         g = g + np.float32(s["l2"]) * w
@@ -129,14 +131,14 @@ class Optimizer:
         w -= rate * g
 
     def _ftrl(self, rate: np.float32, w: Values, g: Values) -> None:
+        """Mirror IncrementalFTRL in internal/kernel/ftrl.go."""
         z, n = self.state
         beta, l1, l2 = (np.float32(self.settings[name]) for name in ("beta", "l1", "l2"))
-        new = (n == 0) & (z == 0) & (w != 0)
-        z[new] = -(w[new] * (beta / rate + l2) + np.copysign(l1, w[new]))
-        squares = n + g * g
-        z += g - (np.sqrt(squares) - np.sqrt(n)) / rate * w
-        n[:] = squares
-        w[:] = np.where(np.abs(z) > l1, (np.copysign(l1, z) - z) / ((beta + np.sqrt(n)) / rate + l2), 0)
+        n += g * g
+        d = (beta + np.sqrt(n)) / max(rate, MIN_FTRL_RATE) + l2
+        r = np.where(w != 0, -np.copysign(l1, w), np.clip(z, -l1, l1))
+        z[:] = r + g - d * w
+        w[:] = np.where(np.abs(z) > l1, w + (np.copysign(l1, z) - r - g) / d, 0)
 
     def _rate_multiplier(self, step: int) -> float:
         """Return the schedule's learning rate multiplier for a step."""
