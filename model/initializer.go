@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/weir-ml/weir/internal/kernel"
@@ -29,6 +30,17 @@ func (in Initializer) validate() error {
 		return fmt.Errorf("unknown distribution %q of initial values; expected uniform or normal", in.Distribution)
 	}
 	return nil
+}
+
+// NarrowScale multiplies the random initial values of the rows that a warm start adds, so that they do not change the
+// predictions (E12). It is not 0, because two such rows that are multiplied would never get a gradient.
+const NarrowScale = 1e-5
+
+// Narrowed returns the initializer with the same mean, and NarrowScale times the spread.
+func (in Initializer) Narrowed() Initializer {
+	in = cmp.Or(in, defaultInitializer)
+	in.Scale *= NarrowScale
+	return in
 }
 
 // fill writes the initial values of a key. Each variant reads its own range of the key's random sequence.

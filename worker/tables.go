@@ -25,7 +25,7 @@ func describeTables(ctx context.Context, step Step, config *workflow.TrainConfig
 	}
 	_, m, err := build()
 	if err == nil {
-		d.Layout.Embeddings, d.TableNotes, err = embedtable.Assign(m, earlier, config.Embeddings)
+		d.Layout.Embeddings, d.TableNotes, err = embedtable.Assign(m, earlier, config.Embeddings, config.Data.Schema.Edition)
 	}
 	if err != nil {
 		return Permanent(err)

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/optim"
@@ -34,17 +35,29 @@ type tableSettings struct {
 }
 
 // Assign returns the embeddings of a program's model with their tables, and notes for the user. earlier is the model of a
-// warm start, or nil.
-func Assign(m, earlier *model.Model, settings training.Embeddings) (embeddings []model.Embedding, notes []string, err error) {
+// warm start, or nil. by is the edition of m.
+func Assign(m, earlier *model.Model, settings training.Embeddings, by edition.Edition) (embeddings []model.Embedding, notes []string, err error) {
 	embeddings = m.Embeddings()
 	if err := checkNames(embeddings, settings); err != nil {
 		return nil, nil, err
 	}
-	tables := logicalTables(m)
+	sources, err := sourcesOf(m, earlier, by)
+	if err != nil {
+		return nil, nil, err
+	}
+	isNeutral := earlier != nil && by.Has(edition.NeutralEmbeddings)
+	inherited := slices.Repeat([]int{noTable}, len(sources))
+	if isNeutral {
+		inherited = sources
+	}
+	tables := logicalTables(m, inherited)
 	var physical []tableSettings
 	for _, t := range tables {
-		if err := t.resolve(m, earlier, settings); err != nil {
+		if err := t.resolve(m, sources, settings); err != nil {
 			return nil, nil, err
+		}
+		if s := &t.settings; isNeutral && s.source == noTable && !s.frozen { // Frozen rows would stay near their mean.
+			s.initializer = s.initializer.Narrowed()
 		}
 		index := slices.Index(physical, t.settings)
 		if index < 0 {
@@ -75,18 +88,33 @@ func checkNames(embeddings []model.Embedding, settings training.Embeddings) erro
 }
 
 // logicalTables groups the embeddings, and sets the dimension and the variant of each group. An embedding joins the first
-// table of its key space and dimension that has no embedding of its own category.
-func logicalTables(m *model.Model) (tables []*logicalTable) {
-	for i, e := range m.Embeddings() {
+// table of its key space and dimension that has no embedding of its own category. Embeddings that inherit rows are grouped
+// first, and only with those of the same source, so that their names cannot change which of them share rows.
+func logicalTables(m *model.Model, sources []int) (tables []*logicalTable) {
+	var inheriting, added []identity
+	for _, e := range identitiesOf(m) {
+		if sources[e.index] == noTable {
+			added = append(added, e)
+		} else {
+			inheriting = append(inheriting, e)
+		}
+	}
+	for _, e := range slices.Concat(inheriting, added) {
+		i := e.index
 		isSameCategory := func(member int) bool { return m.EmbeddedCategory(member) == m.EmbeddedCategory(i) }
 		index := slices.IndexFunc(tables, func(t *logicalTable) bool {
-			return t.keySpace == keySpaceOf(m, i) && t.settings.dimension == e.Dimension && !slices.ContainsFunc(t.members, isSameCategory)
+			hasSameSource := sources[i] == noTable || sources[i] == sources[t.members[0]]
+			return t.keySpace == e.keySpace && t.settings.dimension == e.Dimension && hasSameSource && !slices.ContainsFunc(t.members, isSameCategory)
 		})
 		if index < 0 {
-			index, tables = len(tables), append(tables, &logicalTable{keySpace: keySpaceOf(m, i), settings: tableSettings{dimension: e.Dimension}})
+			index, tables = len(tables), append(tables, &logicalTable{keySpace: e.keySpace, settings: tableSettings{dimension: e.Dimension}})
 		}
 		tables[index].members = append(tables[index].members, i)
 	}
+	for _, t := range tables {
+		slices.Sort(t.members)
+	}
+	slices.SortFunc(tables, func(a, b *logicalTable) int { return cmp.Compare(a.members[0], b.members[0]) })
 	// The widest table of a key space has variant 0, and so the initial values that earlier editions give it.
 	widestFirst := slices.Clone(tables)
 	slices.SortStableFunc(widestFirst, func(a, b *logicalTable) int { return cmp.Compare(b.settings.dimension, a.settings.dimension) })
@@ -103,7 +131,7 @@ func keySpaceOf(m *model.Model, embedding int) string {
 }
 
 // resolve completes the settings of the table. A member that leaves a setting at its default takes that of the others.
-func (t *logicalTable) resolve(m, earlier *model.Model, settings training.Embeddings) error {
+func (t *logicalTable) resolve(m *model.Model, sources []int, settings training.Embeddings) error {
 	embeddings, s := m.Embeddings(), &t.settings
 	first := embeddings[t.members[0]]
 	s.frozen, s.source = first.Frozen, noTable
@@ -125,7 +153,7 @@ func (t *logicalTable) resolve(m, earlier *model.Model, settings training.Embedd
 				first.Name, e.Name, conflict)
 		}
 		if s.source == noTable {
-			s.source = sourceOf(m, member, earlier)
+			s.source = sources[member]
 		}
 	}
 	if !s.frozen {

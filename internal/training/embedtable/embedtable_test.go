@@ -39,7 +39,7 @@ func newModel(t *testing.T, embeddings []model.Embedding) *model.Model {
 
 func assigned(t *testing.T, text string, earlier *model.Model) *model.Model {
 	t.Helper()
-	embeddings, _, err := Assign(newModel(t, embeddingsOf(text)), earlier, nil)
+	embeddings, _, err := Assign(newModel(t, embeddingsOf(text)), earlier, nil, edition.Newest)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,7 +68,7 @@ func TestAssign(t *testing.T) {
 		"unknown name":                    {"wide:item:8", training.Embeddings{"wid": ftrl}, "embeddings.wid: the model has no embedding of that name"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			embeddings, notes, err := Assign(newModel(t, embeddingsOf(test.embeddings)), nil, test.settings)
+			embeddings, notes, err := Assign(newModel(t, embeddingsOf(test.embeddings)), nil, test.settings, edition.Newest)
 			var got string
 			for _, e := range embeddings {
 				got += fmt.Sprintf("%d.%d ", e.Table, e.Variant)
@@ -128,5 +128,47 @@ func TestNotesReportTheCostOfRowsWithoutOwners(t *testing.T) {
 	}
 	if notes := WarmStartNotes(m, Earlier{Model: earlier}, edition.Newest); notes != nil {
 		t.Errorf("got notes although all rows have owners: %v", notes)
+	}
+}
+
+func TestEmbeddingsNeverTakeTheRowsOfASibling(t *testing.T) {
+	for name, test := range map[string]struct {
+		earlier, now string
+		want         string // the earlier table of each embedding; or the error
+	}{
+		"renamed":                 {"gmf:item:4 mlp:item:4", "gmf:item:4 tower:item:4", "[0 1]"},
+		"renamed to sort first":   {"gmf:item:4 mlp:item:4", "deep:item:4 gmf:item:4", "[1 0]"},
+		"added":                   {"gmf:item:4", "extra:item:4 gmf:item:4", "[-1 0]"},
+		"moved into submodules":   {"gmf:item:4 mlp:item:4", "a.mlp:item:4 b.gmf:item:4", "[1 0]"},
+		"one of two is frozen":    {"a:item:4 b:item:4:frozen", "c:item:4:frozen d:item:4", "[1 0]"},
+		"shared rows stay shared": {"a:item:4 b:item:4 c:last:4", "b:item:4 c:last:4 z:item:4", "[1 0 0]"},
+		"added beside shared":     {"b:item:4 c:last:4", "a:item:4 b:item:4 c:last:4", "[-1 0 0]"},
+		"added with as":           {"b:item:4", "a:last:4 b:item:4", "[0 0]"},
+		"two renamed at once":     {"a:item:4 b:item:4", "c:item:4 d:item:4", "from: cannot tell which of the earlier embeddings (a, b) was renamed to which"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			earlier := assigned(t, test.earlier, nil)
+			embeddings, _, err := Assign(newModel(t, embeddingsOf(test.now)), earlier, nil, edition.Newest)
+			var sources []int
+			for _, e := range embeddings {
+				in, _ := Inherit(newModel(t, embeddings), e.Table, earlier, edition.Newest)
+				sources = append(sources, in.Source)
+			}
+			got := fmt.Sprint(sources)
+			if err != nil {
+				got = err.Error()
+			}
+			if !strings.HasPrefix(got, test.want) {
+				t.Errorf("got %q, want %q", got, test.want)
+			}
+		})
+	}
+}
+
+func TestEdition8KeepsItsRuleForRenamedEmbeddings(t *testing.T) {
+	earlier := assigned(t, "gmf:item:4 mlp:item:4", nil)
+	sources, err := sourcesOf(newModel(t, embeddingsOf("gmf:item:4 tower:item:4")), earlier, 8)
+	if fmt.Sprint(sources) != "[0 0]" || err != nil {
+		t.Errorf("got the sources %v and the error %v, want the first table twice", sources, err)
 	}
 }

@@ -8,8 +8,6 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-const noTable = -1
-
 // Owners returns the owner of the rows of each category: the position of the first category with its key space, from 1.
 // It returns nil if the rows of the model have no owners. The batches of towers do not show the category of a key.
 func Owners(m *model.Model, e edition.Edition) []sparse.Owner {
@@ -22,25 +20,6 @@ func Owners(m *model.Model, e edition.Edition) []sparse.Owner {
 		owners = append(owners, sparse.Owner(1+slices.Index(spaces, space)))
 	}
 	return owners
-}
-
-// sourceOf returns the table of the earlier model that has the rows of an embedding, or noTable. An embedding continues
-// the one of its name or, after a renaming, the first one of its dimension, provided that they have the same keys.
-func sourceOf(m *model.Model, embedding int, earlier *model.Model) int {
-	if earlier == nil {
-		return noTable
-	}
-	e, source := m.Embeddings()[embedding], noTable
-	for i, old := range earlier.Embeddings() {
-		switch {
-		case keySpaceOf(earlier, i) != keySpaceOf(m, embedding):
-		case old.Name == e.Name:
-			return old.Table
-		case source == noTable && old.Dimension == e.Dimension:
-			source = old.Table
-		}
-	}
-	return source
 }
 
 // Inheritance describes where a table gets its rows in a warm start.
@@ -63,9 +42,10 @@ func Inherit(m *model.Model, table int, earlier *model.Model, e edition.Edition)
 	spaces := m.KeySpaces()
 	if len(m.Embeddings()) > 0 && e.Has(edition.SeparateTables) {
 		in.Source, spaces = noTable, nil
+		sources, _ := sourcesOf(m, earlier, e) // Assign has reported the error.
 		for i, embedding := range m.Embeddings() {
 			if embedding.Table == table {
-				in.Source, spaces = max(in.Source, sourceOf(m, i, earlier)), append(spaces, keySpaceOf(m, i))
+				in.Source, spaces = max(in.Source, sources[i]), append(spaces, keySpaceOf(m, i))
 			}
 		}
 		if in.Source == noTable {
