@@ -37,6 +37,8 @@ type Dataset struct {
 	Records int `json:"records"`
 	// BadRecords is the number of invalid records that may be skipped. Skipped records are not numbered.
 	BadRecords int `json:"bad_records,omitempty"`
+	// UnusedDates are the partition columns that are not features because they are dates; see WithDatesOf.
+	UnusedDates []string `json:"unused_dates,omitempty"`
 	// Stream is nil unless the dataset grows.
 	Stream *Stream `json:"stream,omitempty"`
 	// Decoding is nil unless the files are large enough to be decoded into blocks; see WithBlocks.

@@ -257,6 +257,7 @@ func openSplitter(ctx context.Context, open Opener, d Description, numericLabels
 	if s.unusable, err = s.findUnusable(ctx, open, files); err != nil {
 		return nil, err
 	}
+	s.partitionDates = s.findPartitionDates(files)
 	s.files, err = s.attachBlocks(ctx, open, all)
 	return s, err
 }
@@ -312,6 +313,7 @@ func split(ctx context.Context, open Opener, d Description, numericLabels bool) 
 	}
 	train := Dataset{
 		Files: all[:len(files)], Format: format, Header: d.Header, Schema: s.schema(), Selection: s.training, Records: s.trainRecords, BadRecords: d.BadRecords,
+		UnusedDates: s.unusedDates,
 	}
 	if s.training.DependsOnAllRecords() {
 		train.storedSets().save(ctx, *s.training.sets)

@@ -54,6 +54,8 @@ func (s *splitter) addTimes(b *tabular.Block) {
 func (s *splitter) addElapsed(schema *model.Schema) {
 	for _, c := range s.elapsed {
 		_, scale := c.seconds.standardize(c.present)
-		schema.Features = append(schema.Features, model.ElapsedFeature(c.name, int64(math.Round(c.seconds.mean)), scale))
+		f := model.ElapsedFeature(c.name, int64(math.Round(c.seconds.mean)), scale)
+		f.Constant = s.Edition.Has(edition.DeferredScales) && c.seconds.sumSquares == 0 && c.seconds.mean == float64(f.Origin)
+		schema.Features = append(schema.Features, f)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -111,10 +112,17 @@ func (s *splitter) addFeatures(schema *model.Schema, column int) {
 	} else if r.allowed {
 		f.Missing = &r.number
 	}
+	f.Constant = s.isConstant(f, s.columns[column])
 	schema.Features = append(schema.Features, f)
 	if s.MissingIndicator && s.columns[column].missing > 0 {
 		schema.Features = append(schema.Features, model.Feature{Name: f.Name, Scale: 1, Indicator: true})
 	}
+}
+
+// isConstant returns model.Feature.Constant for a feature whose values have the moments m.
+func (s *splitter) isConstant(f model.Feature, m moments) bool {
+	imputesOffset := m.missing == 0 || (f.Missing != nil && *f.Missing == f.Offset)
+	return s.Edition.Has(edition.DeferredScales) && s.Normalize != "none" && m.sumSquares == 0 && imputesOffset
 }
 
 // trackTraits makes a file's reader collect the traits of its categorical columns, if the markers depend on them.

@@ -17,10 +17,12 @@ type splitter struct {
 	Description
 	categories []model.Category
 	raw        []model.RawColumn
-	discovered []string   // columns found in headerless files
-	unusable   []string   // see findUnusable
-	training   *Selection // nil if all records of Files are training records
-	badRecords *tabular.BadRecords
+	discovered []string // columns found in headerless files
+	unusable   []string // see findUnusable
+	// partitionDates is the result of findPartitionDates, and unusedDates has those that would otherwise be features.
+	partitionDates, unusedDates []string
+	training                    *Selection // nil if all records of Files are training records
+	badRecords                  *tabular.BadRecords
 
 	numericLabels bool                             // All labels are numbers or times.
 	traits        map[string]*tabular.ColumnTraits // by categorical column
@@ -74,6 +76,7 @@ func (s *splitter) extraPass() func(*tabular.Layout) error {
 	other := newSplitter(s.Description, s.categories, s.numericLabels, &tabular.BadRecords{Allowed: s.BadRecords})
 	other.discovered = s.discovered
 	other.unusable = s.unusable
+	other.partitionDates = s.partitionDates
 	other.raw = s.raw
 	other.Unused = nil
 	if s.usesBlocks { // Blocks have no header from which to determine the features.
@@ -160,6 +163,7 @@ func (s *splitter) bindLayout(l *tabular.Layout) (err error) {
 			return fmt.Errorf("%s has no features: all columns except the label %q are ignored", l.Name, s.Label)
 		}
 		s.dropUnusable(l)
+		s.dropPartitionDates(l)
 		if l.VectorLength != nil {
 			lengthOf := func(name string) (int, error) { return l.VectorLength(slices.Index(l.Header, name)) }
 			if s.features, err = expandVectors(s.features, lengthOf); err != nil {

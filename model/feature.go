@@ -11,6 +11,8 @@ type Feature struct {
 	Name   string  `json:"name"`
 	Offset float32 `json:"offset,omitempty"`
 	Scale  float32 `json:"scale"`
+	// Constant means that the feature has been 0 in all training records so far, so its Scale is provisional (E13).
+	Constant bool `json:"constant,omitempty"`
 	// Clip is the range to which values are clamped. It is nil unless the data was split with normalize: robust.
 	Clip *[2]float32 `json:"clip,omitempty"`
 	// Missing is the value that is imputed for a missing one. If it is nil, the value is required, unless KeepMissing

@@ -32,6 +32,9 @@ func (m *Model) Tables() []Table {
 	return []Table{{Name: tableName(0), Dimension: m.dimension()}}
 }
 
+// HasPairs reports whether the model adds the pairwise products of its categories' factors to its output.
+func (m *Model) HasPairs() bool { return m.pairs }
+
 // dimension returns the length of a row of the first table.
 func (m *Model) dimension() int {
 	if m.hasTrees {

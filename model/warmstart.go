@@ -75,7 +75,7 @@ func (s Schema) join(earlier Schema, isProgram bool) (next Schema, notes []strin
 				"strings are parsed as JSON only in CSV files and request logs", c.Name)
 		}
 	}
-	known, newFeatures, removed := joinFeatures(earlier.Features, s.Features)
+	known, newFeatures, removed := joinFeatures(earlier.Features, s.Features, s.Edition)
 	if isProgram {
 		if len(removed) > 0 {
 			return s, nil, errColumnsRemoved(removed, newFeatures)
@@ -88,6 +88,9 @@ func (s Schema) join(earlier Schema, isProgram bool) (next Schema, notes []strin
 		note("new columns: %s; the program receives them after the earlier model's columns", featureNames(newFeatures))
 	} else if len(newFeatures) > 0 {
 		note("new columns: %s; their weights start at 0", featureNames(newFeatures))
+	}
+	if scaled := next.scaledSince(earlier); len(scaled) > 0 {
+		note("columns that vary for the first time: %s; their scale comes from this job's data", featureNames(scaled))
 	}
 	if len(removed) > 0 {
 		note("columns missing from the new data: %s; they are dropped from the model, as if they were always at their mean", featureNames(removed))
@@ -260,7 +263,7 @@ func (s Schema) checkCompatible(earlier Schema) error {
 
 // joinFeatures returns the shared features with the earlier model's order and normalization, then the added and the
 // removed ones. An indicator stays directly after its column.
-func joinFeatures(earlier, current []Feature) (known, added, removed []Feature) {
+func joinFeatures(earlier, current []Feature, e edition.Edition) (known, added, removed []Feature) {
 	columns := func(features []Feature) (names []string, byName map[string][]Feature) {
 		byName = make(map[string][]Feature)
 		for _, f := range features {
@@ -285,8 +288,11 @@ func joinFeatures(earlier, current []Feature) (known, added, removed []Feature) 
 		}
 		if old, current := column[0].Clip, current[0].Clip; old != nil && current != nil { // The range may have grown.
 			column[0].Clip = &[2]float32{min(old[0], current[0]), max(old[1], current[1])}
-		} else {
+		} else if current != nil || !e.Has(edition.DeferredScales) {
 			column[0].Clip = current
+		}
+		if column[0].Constant {
+			column[0] = column[0].continueConstant(current[0])
 		}
 		if len(current) > len(column) {
 			column = append(column, current[1])
@@ -371,8 +377,13 @@ func (m *Model) Inherit(schema Schema, earlier *Model, from Schema) (*Heir, erro
 		return nil, fmt.Errorf("the earlier model has %d factors, but the new model has %d; set model.factors to match", earlier.factors, m.factors)
 	}
 	h.inputs = make([]int, 0, m.inputs)
+	_, isDense := m.layers[0].(*dense)
 	for _, f := range schema.Features {
-		h.inputs = append(h.inputs, indexOfFeature(from.Features, f))
+		index := indexOfFeature(from.Features, f)
+		if isDense && index >= 0 && from.Features[index].Constant && !f.Constant {
+			index = -1 // Its weights have never had a gradient, so they are still random.
+		}
+		h.inputs = append(h.inputs, index)
 	}
 	if m.inputs > m.features { // The factors of the categories follow the features in the input.
 		for _, c := range schema.Categories {

@@ -29,6 +29,8 @@ type TableSpec struct {
 	// Clock is the number of training steps before version 0, after a warm start. It is added to versions wherever rows
 	// depend on them: for their last use, their expiry and their rounding.
 	Clock uint64 `json:"-"`
+	// NarrowsNewRows makes new rows start near 0. A warm start sets it if it adds a category to a factorization machine (E12).
+	NarrowsNewRows bool `json:"-"`
 }
 
 // New validates the spec and returns the optimizer for the rows. dense is the optimizer of the other parameters.

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 
+	"github.com/weir-ml/weir/internal/kernel"
+	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/training/shard"
 )
@@ -31,10 +33,17 @@ func (s *Spec) addTables(dense optim.Spec, updates uint64) error {
 		s.Tables = append(s.Tables, shard.Table{
 			Name: table.Name, Dimension: table.Dimension, Frozen: table.Frozen,
 			Spec: s.Config.Table, Optimizer: s.forJob(rows, updates), Seed: s.Seed,
-			Initialize: func(dst []float32, key uint64) { s.Model.InitializeRowOf(i, dst, key, s.Seed) },
+			Initialize: func(dst []float32, key uint64) { s.initializeRow(i, dst, key) },
 		})
 	}
 	return nil
+}
+
+func (s *Spec) initializeRow(table int, dst []float32, key uint64) {
+	s.Model.InitializeRowOf(table, dst, key, s.Seed)
+	if s.Config.Table.NarrowsNewRows {
+		kernel.Scale(model.NarrowScale, dst)
+	}
 }
 
 // ownOptimizer returns the optimizer that the setting embeddings gives a table, or the zero value.

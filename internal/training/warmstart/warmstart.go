@@ -66,6 +66,9 @@ func Open(ctx context.Context, store blob.Store, config *workflow.TrainConfig) (
 			return nil, fmt.Errorf("from: %w: %w", ErrIncompatible, err)
 		}
 	}
+	if config.Data.Stream != nil { // Its schema describes only the first files.
+		config.Data.Schema = config.Data.Schema.WithoutConstants()
+	}
 	if !w.chained {
 		w.recordData(config)
 		return w, nil
@@ -196,7 +199,7 @@ func (w *Model) adaptConfig(config *workflow.TrainConfig) (err error) {
 			return err
 		}
 	}
-	if config.Data.Schema, w.Notes, err = ContinueSchema(config, w.base); err != nil {
+	if err := w.continueInputs(config); err != nil {
 		return err
 	}
 	if w.base.Decision != nil {
@@ -221,15 +224,6 @@ func (w *Model) adaptConfig(config *workflow.TrainConfig) (err error) {
 		w.updates, w.History.Updates = prev.Updates, prev.Updates
 	}
 	return nil
-}
-
-// ContinueSchema returns the schema with which a warm start from base encodes its data, and warnings about the differences.
-func ContinueSchema(config *workflow.TrainConfig, base model.Trained) (next model.Schema, notes []string, err error) {
-	schema := config.Data.Schema
-	if schema.Edition.Has(edition.ChainedJobs) && config.Model.Program != nil && base.Spec.Program != nil {
-		return schema.ContinueProgram(base.Schema)
-	}
-	return schema.Continue(base.Schema)
 }
 
 // rejectSeenFiles returns an error if the base model was trained on any of the job's files.

@@ -129,9 +129,8 @@ func (c *warmStartCheck) plan(ctx context.Context) (learned.Result, error) {
 	if c.ledger == nil || c.config.Again {
 		return learned.Result{}, nil
 	}
-	data := c.config.Data
-	var err error
-	if data.Schema, _, err = warmstart.ContinueSchema(&c.config, c.base); err != nil {
+	data, _, err := warmstart.ContinueData(&c.config, c.base)
+	if err != nil {
 		return learned.Result{}, nil // warmstart.Open reports it.
 	}
 	reader, err := newFileReader(ctx, c.step, data, c.base)
