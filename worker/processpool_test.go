@@ -38,6 +38,8 @@ type programArguments struct {
 	Differs string
 	// Raises makes every gradient fail.
 	Raises bool
+	// Embeddings, if not nil, replaces the default embeddings. It has one for each category of Schema.
+	Embeddings []model.Embedding
 }
 
 // fakeProgram implements the protocol of docs/reference/plugins.md with package model, so a job that uses it must be
@@ -105,6 +107,9 @@ func fakeProgram() {
 			var embeddings []model.Embedding
 			for i, category := range r.Arguments.Schema.Categories {
 				embeddings = append(embeddings, model.Embedding{Name: fmt.Sprint("category", i), Category: category, Dimension: m.Tables()[0].Dimension})
+			}
+			if r.Arguments.Embeddings != nil {
+				embeddings = r.Arguments.Embeddings
 			}
 			start := make([]float32, m.NumParameters())
 			m.Initialize(start, 0, r.Seed)

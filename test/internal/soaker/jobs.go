@@ -65,13 +65,13 @@ var jobs = []job{
 	},
 	{name: "race-workers", minutes: 6, contents: "the race detector on workers and operators", race: "./worker/..."},
 	{name: "race-libraries", minutes: 6, contents: "the race detector on data loading and the internal packages", race: "./dataloader/... ./internal/..."},
-	{name: "properties", minutes: 2, contents: "property tests with many seeds", tests: map[string]string{
+	{name: "properties", minutes: 4, contents: "property tests with many seeds", tests: map[string]string{
 		"coordinator/internal/gc": "TestMemoryDoesNotGrowWithTheStore",
 		"coordinator/schedule/replay": `TestAllJobsFinishWithoutOvercommit TestBackfillNeverMovesAReservedStart TestLargeJobDoesNotStarve
 			TestLaterWorkDoesNotDelayTheHead TestLimitsAreEnforced TestQuotasAreGuaranteed TestReplayIsDeterministic TestSharesFollowWeights`,
 		"internal/state": "TestEveryIntervalHasOneRunOrOneAlert",
 		"training":       "TestArrangeConvergesUnderRandomChanges",
-		"worker":         "TestChainedJobsEqualOneJob",
+		"worker":         "TestChainedJobsEqualOneJob TestWarmStartBeginsAsItsParent",
 	}},
 	{name: "statistics", minutes: 6, contents: "error rates of rollout verdicts, also on heavy-tailed rewards, and autoscaling", tests: map[string]string{
 		"serve/traffic": `TestCanaries TestFalsePositiveRateIsBounded TestOnePointImprovementIsDetected TestReplicasFollowTheLoad
