@@ -90,7 +90,7 @@ func TestUnmarshalBundleReportsMismatches(t *testing.T) {
 		{"a renamed tensor", description, replace(weights, "output/bias", "output/bios"), `"output/bias" is missing`},
 		{"fewer tensors", replace(description, `"layers"`, `"before"`), weights, "tensor count mismatch: expected 2, got 4"},
 		{"a later format", replace(description, `"format": 1`, `"format": 3`), weights, "format version 3"},
-		{"a later edition", replace(description, `"schema": {`, `"schema": {"edition": 9,`), weights, "edition 9"},
+		{"a later edition", replace(description, `"schema": {`, `"schema": {"edition": 999,`), weights, "edition 999"},
 		{"half a description", description[:40], weights, "model.json"},
 		{"half the weights", description, weights[:len(weights)/2], "weights.safetensors"},
 	} {

@@ -834,6 +834,7 @@ def train(
     from_: Model | str | None = None,
     optimizer_state: bool | None = None,
     again: bool | None = None,
+    changed_data: Literal["replay", "train", "skip"] | None = None,
     refit: Model | str | None = None,
     model: TrainModel | type[Any] | None = None,
     catalog: TrainCatalog | None = None,
@@ -882,7 +883,8 @@ def train(
     score: Validation metric that selects the best model; see the outputs of the evaluate operator. Default: log_loss for classification, rmse for regression, auc for ranking, ndcg@10 with a catalog. A language model is always scored by its loss.
     from_: Warm start: an earlier model to continue training from, such as clicks@champion. Write 'clicks@champion or none' to train from scratch if that model does not exist yet. Only the new data is needed, because the model keeps its parameters and its preprocessing. Columns, categorical values and classes can be added or removed, but the settings under 'model' must stay the same. A PyTorch module cannot gain classes or lose columns.
     optimizer_state: For a warm start ('from'): also restore the optimizer's per-parameter state, update count and learning rate schedule. Requires mode 'sync'. Default: true if the optimizer is the same, because a fresh optimizer takes large initial steps that undo much of what the model has learned.
-    again: For a warm start ('from'): also train on files that the earlier model was trained on. By default these files are skipped so that they do not count twice, and a job without new records is rejected.
+    again: For a warm start ('from'): also train on records that the earlier model has learned. By default they are skipped so that they do not count twice, also in other files, and a job without new records is rejected.
+    changed_data: For a warm start ('from'): what to do with files that replace or overlap records that the model has learned. 'replay' treats them as a correction, and trains the affected jobs again. 'train' learns them as new records. 'skip' ignores them. Default: a corrected partition of a date is replayed, and the job fails if the data does not show what has happened.
     refit: Model of another train step to train again from the start on more data, usually ${steps.split.all}. The step gets all settings and resources of that step, so it takes only 'data' besides. It keeps the rounds or epochs that validation selected, and a decision threshold. In the registry, the new model carries the evaluation of the earlier one.
     model: Model architecture. Without 'layers', the model is linear: softmax, logistic or linear regression, depending on the label.
     catalog: Train a retrieval model, which finds the best items of a catalog for a query. The data has no label: each record is a query and the item that it chose. See docs/guides/retrieval.md.
@@ -1103,6 +1105,7 @@ def deploy(
     notify: Sequence[DeployNotify] | None = None,
     follow: bool | None = None,
     await_decision: bool | None = None,
+    below_baseline: bool | None = None,
     change_inputs: bool | None = None,
     **options: Unpack[Options],
 ) -> Deploy:
@@ -1129,6 +1132,7 @@ def deploy(
     notify: Webhooks to notify of the deployment's events, such as [{to: oncall}]. An empty list removes all. Default: unchanged.
     follow: Redeploy with the same settings whenever the alias that 'model' references moves to another version. With digits@latest, every new version is deployed. If 'canary' is set, each new version goes through a canary rollout.
     await_decision: Keep the step running until the candidate is promoted, and fail the step if the candidate is rolled back. By default, the step finishes when the rollout starts.
+    below_baseline: Allow a version that the evaluate steps of this run have found to be no better than a constant prediction. By default the step fails instead of replacing the current version with it.
     change_inputs: Allow a version whose inputs or classes differ from those of the current version. By default the step fails in that case, because existing clients would get wrong predictions.
     """
     return _add(Deploy, "deploy", locals())
