@@ -90,6 +90,7 @@ var jobs = []job{
 	}},
 	{name: "generated-histories", minutes: 8, contents: "20 fresh histories of a nightly loop beside an undisturbed chain", tests: map[string]string{
 		"test/cluster": "TestGeneratedHistories TestCorrectedDayIsReplayed",
+		"test/e2e":     "TestPythonChainOfAModuleIsReplayed",
 	}},
 	{name: "generated-hosts", minutes: 3, contents: "generated jobs on three hosts, and with a plugin", tests: map[string]string{
 		"test/e2e":   "TestGeneratedPlugins",
@@ -223,7 +224,7 @@ var jobs = []job{
 	{
 		name: "upgrade-live", minutes: 5, contents: "a large table and a script during an upgrade from the last release, and jobs that span two releases",
 		setupTest: "TestReleasesBuild", tests: e2e(`TestReleasesBuild TestLargeTableContinuesDuringUpgrade TestPythonScriptContinuesDuringUpgrade
-			TestTrainingSpansReleases`),
+			TestTrainingSpansReleases TestChainContinuesDuringUpgrade`),
 	},
 	{
 		name: "systemd-upgrade", minutes: 5, contents: "the deb on an emulated machine: an upgrade from the last release, and restarts",
