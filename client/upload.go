@@ -2,7 +2,6 @@ package client
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -18,16 +17,12 @@ import (
 	"google.golang.org/grpc/status"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/blob/bucket"
+	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/control"
 )
 
 const (
-	// The smallest input files, up to smallFiles files and smallBytes in total, are always uploaded, so that later
-	// changes to them do not affect the run.
-	smallFiles = 256
-	smallBytes = 64 << 20
 	// messageBytes limits the content in one request, and digestsPerRequest the digests in one lookup.
 	messageBytes      = 2 * cas.ChunkBytes
 	digestsPerRequest = 10_000
@@ -72,15 +67,8 @@ func Upload(ctx context.Context, control weirv1.ControlClient, files []*weirv1.I
 
 // storeInputs uploads the small input files, and the large ones that some node cannot access.
 func (u *uploader) storeInputs(ctx context.Context, files []*weirv1.InputFile) error {
-	files = slices.DeleteFunc(slices.Clone(files), func(f *weirv1.InputFile) bool { return bucket.IsURL(f.GetPath()) })
-	slices.SortStableFunc(files, func(a, b *weirv1.InputFile) int { return cmp.Compare(a.GetBytes(), b.GetBytes()) })
-	numSmall, total := 0, uint64(0)
-	for numSmall < min(len(files), smallFiles) && total+files[numSmall].GetBytes() <= smallBytes {
-		total += files[numSmall].GetBytes()
-		numSmall++
-	}
-	toUpload := files[:numSmall:numSmall]
-	if large := files[numSmall:]; len(large) > 0 {
+	toUpload, large := source.SplitBySize(files)
+	if len(large) > 0 {
 		located, err := u.control.LocateFiles(ctx, &weirv1.LocateFilesRequest{Files: large})
 		if isUnimplemented(err) {
 			return nil

@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/test/budget"
@@ -92,8 +93,8 @@ func TestStoreResumesAndSkipsFilesOnNodes(t *testing.T) {
 	budget.FullOnly(t)
 	c, dir := newFakeCluster(t), t.TempDir()
 	writeTestFile(t, filepath.Join(dir, "small"), 1000)
-	writeTestFile(t, filepath.Join(dir, "there"), smallBytes)
-	writeTestFile(t, filepath.Join(dir, "missing"), smallBytes+10)
+	writeTestFile(t, filepath.Join(dir, "there"), source.SmallBytes)
+	writeTestFile(t, filepath.Join(dir, "missing"), source.SmallBytes+10)
 	c.present = []string{filepath.Join(dir, "there")}
 	_, files, err := Files(t.Context(), dir, "*")
 	if err != nil {
@@ -108,7 +109,7 @@ func TestStoreResumesAndSkipsFilesOnNodes(t *testing.T) {
 	if err := s.Store(t.Context(), c, nil); err != nil {
 		t.Fatal(err)
 	}
-	if want := smallBytes + 10 + 1000; before == 0 || c.received != want {
+	if want := source.SmallBytes + 10 + 1000; before == 0 || c.received != want {
 		t.Errorf("sent %d bytes before the failure and %d in total, want %d in total", before, c.received, want)
 	}
 	for _, file := range files {

@@ -52,7 +52,25 @@ func FindNeeds(file, source string, o Options) (Needs, error) {
 	if err != nil {
 		return needs, err
 	}
-	for _, input := range slices.Concat(w.inputs, w.files) {
+	needs.Files = w.neededFiles(slices.Concat(w.inputs, w.files))
+	needs.Code, needs.Python = SeenFolders(source, o.Workflows, w.Steps()), w.Environments()
+	return needs, nil
+}
+
+// FileInputs returns the inputs that name a path or a URL, including those of referenced workflows. The workflow must have
+// been compiled without Options.Names, so that the names of datasets are recognized.
+func (w *Workflow) FileInputs() []NeededFile {
+	inputs := slices.Concat(w.inputs, w.files)
+	for _, name := range sortedKeys(w.givenInputs) {
+		if strings.Contains(name, "#") { // See DefaultFiles.
+			inputs = append(inputs, Input{Name: name, Kind: File, Value: w.givenInputs[name]})
+		}
+	}
+	return w.neededFiles(inputs)
+}
+
+func (w *Workflow) neededFiles(inputs []Input) (files []NeededFile) {
+	for _, input := range inputs {
 		var path string
 		if input.Kind != File || json.Unmarshal([]byte(cmp.Or(input.Value, input.Default)), &path) != nil {
 			continue
@@ -63,15 +81,14 @@ func FindNeeds(file, source string, o Options) (Needs, error) {
 		if _, isDeployment := DeploymentData(path); isDeployment {
 			continue
 		}
-		_, isGiven := o.Inputs[input.Name]
+		_, isGiven := w.givenInputs[input.Name]
 		needed := NeededFile{Input: input.Name, Path: path, Default: !isGiven, Whole: w.CommandReads(input.Name, cmp.Or(input.Value, input.Default))}
 		if file, _, isNested := strings.Cut(input.Name, "#"); isNested {
 			needed.Folder = resolvePath(file, "")
 		}
-		needs.Files = append(needs.Files, needed)
+		files = append(files, needed)
 	}
-	needs.Code, needs.Python = SeenFolders(source, o.Workflows, w.Steps()), w.Environments()
-	return needs, nil
+	return files
 }
 
 // SeenFolders is like CodeFolders, but also returns the directories of the compiled steps, which may come from inputs.

@@ -137,15 +137,22 @@ class Cluster:
             request["time"] = format_time(logical_time)
         return Run(self, self.call("POST", "/runs", request)["run"])
 
-    def add_schedule(self, /, workflow: str | os.PathLike[str] | Workflow | Spec, **inputs: Any) -> Schedule:
+    def add_schedule(
+        self, /, workflow: str | os.PathLike[str] | Workflow | Spec, *, fixed_inputs: Sequence[str] = (), **inputs: Any
+    ) -> Schedule:
         """Run a workflow whenever a trigger in its `start` field fires. A schedule of the same name is replaced.
+
+        Each run reads the files that its file inputs have at that time, so the cluster must be able to read them in place.
 
         Args:
             workflow: A `@weir.workflow` function, the path of a YAML file, or YAML text.
+            fixed_inputs: The names of the file inputs that keep the files that they have now. A data frame is always fixed.
             **inputs: The workflow inputs.
         """
+        fixed = [fixed_inputs] if isinstance(fixed_inputs, str) else list(fixed_inputs)
+        fixed += [name for name, value in inputs.items() if frames.is_frame(value)]
         request = submission.prepare(self, submission.read(workflow), inputs)
-        response = self.call("POST", "/schedules", {"run": request})
+        response = self.call("POST", "/schedules", {"run": request} | ({"fixed_inputs": fixed} if fixed else {}))
         for warning in response.get("warnings", ()):
             warnings.warn(warning, stacklevel=2)
         return Schedule(self, response["schedule"]["name"])

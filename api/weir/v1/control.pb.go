@@ -4174,7 +4174,11 @@ type Schedule struct {
 	// The earliest scheduled time that has been processed or backfilled.
 	Since *timestamppb.Timestamp `protobuf:"bytes,1004,opt,name=since,proto3" json:"since,omitempty"`
 	// The cron triggers that the schedule had before, oldest first.
-	Earlier       []*EarlierTriggers `protobuf:"bytes,1005,rep,name=earlier,proto3" json:"earlier,omitempty"`
+	Earlier []*EarlierTriggers `protobuf:"bytes,1005,rep,name=earlier,proto3" json:"earlier,omitempty"`
+	// The file inputs whose files are listed and hashed for each run, sorted. Since log format 12.
+	LiveInputs []string `protobuf:"bytes,3300,rep,name=live_inputs,json=liveInputs,proto3" json:"live_inputs,omitempty"`
+	// Output only. The file inputs for which every run gets the files that were recorded when the schedule was added, sorted.
+	FixedInputs   []string `protobuf:"bytes,3301,rep,name=fixed_inputs,json=fixedInputs,proto3" json:"fixed_inputs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4429,6 +4433,20 @@ func (x *Schedule) GetSince() *timestamppb.Timestamp {
 func (x *Schedule) GetEarlier() []*EarlierTriggers {
 	if x != nil {
 		return x.Earlier
+	}
+	return nil
+}
+
+func (x *Schedule) GetLiveInputs() []string {
+	if x != nil {
+		return x.LiveInputs
+	}
+	return nil
+}
+
+func (x *Schedule) GetFixedInputs() []string {
+	if x != nil {
+		return x.FixedInputs
 	}
 	return nil
 }
@@ -4688,8 +4706,11 @@ func (x *Firing) GetTriggeredBy() string {
 type PutScheduleRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Idempotency key.
-	RequestId     string            `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	Run           *SubmitRunRequest `protobuf:"bytes,2,opt,name=run,proto3" json:"run,omitempty"`
+	RequestId string            `protobuf:"bytes,1,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Run       *SubmitRunRequest `protobuf:"bytes,2,opt,name=run,proto3" json:"run,omitempty"`
+	// The file inputs that keep the files that they have now. Each run lists the files of the other inputs again, so the
+	// request is refused unless the cluster can read those in place.
+	FixedInputs   []string `protobuf:"bytes,3300,rep,name=fixed_inputs,json=fixedInputs,proto3" json:"fixed_inputs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4734,6 +4755,13 @@ func (x *PutScheduleRequest) GetRequestId() string {
 func (x *PutScheduleRequest) GetRun() *SubmitRunRequest {
 	if x != nil {
 		return x.Run
+	}
+	return nil
+}
+
+func (x *PutScheduleRequest) GetFixedInputs() []string {
+	if x != nil {
+		return x.FixedInputs
 	}
 	return nil
 }
@@ -6214,7 +6242,8 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\x05alias\x18\x04 \x01(\tR\x05alias\x12\x18\n" +
 	"\aversion\x18\x05 \x01(\x04R\aversion\".\n" +
 	"\x10SetAliasResponse\x12\x1a\n" +
-	"\bprevious\x18\x01 \x01(\x04R\bprevious\"\xee\t\n" +
+	"\bprevious\x18\x01 \x01(\x04R\bprevious\"\xb4\n" +
+	"\n" +
 	"\bSchedule\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x123\n" +
 	"\arequest\x18\x02 \x01(\v2\x19.weir.v1.SubmitRunRequestR\arequest\x12&\n" +
@@ -6254,7 +6283,10 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\vrestored_at\x18\xeb\a \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"restoredAt\x121\n" +
 	"\x05since\x18\xec\a \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x123\n" +
-	"\aearlier\x18\xed\a \x03(\v2\x18.weir.v1.EarlierTriggersR\aearlier\"\x9d\x01\n" +
+	"\aearlier\x18\xed\a \x03(\v2\x18.weir.v1.EarlierTriggersR\aearlier\x12 \n" +
+	"\vlive_inputs\x18\xe4\x19 \x03(\tR\n" +
+	"liveInputs\x12\"\n" +
+	"\ffixed_inputs\x18\xe5\x19 \x03(\tR\vfixedInputs\"\x9d\x01\n" +
 	"\x0fEarlierTriggers\x12&\n" +
 	"\x06starts\x18\x01 \x03(\v2\x0e.weir.v1.StartR\x06starts\x120\n" +
 	"\x05since\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
@@ -6274,11 +6306,12 @@ const file_weir_v1_control_proto_rawDesc = "" +
 	"\flogical_time\x18\x84\a \x01(\v2\x14.weir.v1.LogicalTimeR\vlogicalTime\x12<\n" +
 	"\vdeadline_at\x18\x85\a \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"deadlineAt\x12\"\n" +
-	"\ftriggered_by\x18\xe8\a \x01(\tR\vtriggeredBy\"`\n" +
+	"\ftriggered_by\x18\xe8\a \x01(\tR\vtriggeredBy\"\x84\x01\n" +
 	"\x12PutScheduleRequest\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12+\n" +
-	"\x03run\x18\x02 \x01(\v2\x19.weir.v1.SubmitRunRequestR\x03run\"\xb2\x01\n" +
+	"\x03run\x18\x02 \x01(\v2\x19.weir.v1.SubmitRunRequestR\x03run\x12\"\n" +
+	"\ffixed_inputs\x18\xe4\x19 \x03(\tR\vfixedInputs\"\xb2\x01\n" +
 	"\x13PutScheduleResponse\x12-\n" +
 	"\bschedule\x18\x01 \x01(\v2\x11.weir.v1.ScheduleR\bschedule\x12\x1a\n" +
 	"\breplaced\x18\x02 \x01(\bR\breplaced\x124\n" +

@@ -46,7 +46,6 @@ func NewFileLocator() *FileLocator {
 
 // Register returns the channel of requests for a node's agent. It is valid until unregister is called.
 func (l *FileLocator) Register(node string) (requests <-chan *weirv1.FilesSought, unregister func()) {
-	// A request that finds the buffer full is not sent; see Locate.
 	ch := make(chan *weirv1.FilesSought, 1)
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -58,22 +57,44 @@ const locateTimeout = 5 * time.Second
 
 // Locate returns the ascending indexes of the files that at least one node lacks. A node that does not respond in time
 // counts as lacking all files. Agents of the first release do not register, and use paths unchanged.
-func (l *FileLocator) Locate(ctx context.Context, files []*weirv1.InputFile) ([]uint32, error) {
-	ctx, cancel := context.WithTimeout(ctx, locateTimeout)
-	defer cancel()
-	l.mu.Lock()
-	responses := make(chan []uint32, len(l.nodes))
-	l.last++
-	request := &weirv1.FilesSought{Number: l.last, Files: files}
-	sent, missed := 0, 0
-	for _, node := range l.nodes {
-		sent++
-		select {
-		case node <- request:
-		default:
-			missed++
+func (l *FileLocator) Locate(ctx context.Context, files []*weirv1.InputFile) (missing []uint32) {
+	survey := l.Survey(ctx, files)
+	for i := range files {
+		if !survey.IsEverywhere(i) {
+			missing = append(missing, uint32(i))
 		}
 	}
+	return missing
+}
+
+// Survey reports which nodes can read some files in place.
+type Survey struct {
+	// Asked and Responded count nodes.
+	Asked, Responded int
+	// lacking counts, by the index of a file, the nodes that responded that they lack it.
+	lacking map[uint32]int
+}
+
+// IsEverywhere reports whether there are nodes, and all of them have the file with the given index.
+func (s Survey) IsEverywhere(file int) bool { return s.IsComplete() && s.lacking[uint32(file)] == 0 }
+
+// IsAnywhere reports whether a node has the file with the given index.
+func (s Survey) IsAnywhere(file int) bool { return s.lacking[uint32(file)] < s.Responded }
+
+// IsComplete reports whether there are nodes, and all of them have responded.
+func (s Survey) IsComplete() bool { return s.Asked > 0 && s.Responded == s.Asked }
+
+// Survey asks all connected nodes for files, which they compare by size and modification time.
+func (l *FileLocator) Survey(ctx context.Context, files []*weirv1.InputFile) Survey {
+	ctx, cancel := context.WithTimeout(ctx, locateTimeout)
+	var sending sync.WaitGroup
+	defer sending.Wait()
+	defer cancel()
+	l.mu.Lock()
+	nodes := slices.Collect(maps.Values(l.nodes))
+	responses := make(chan []uint32, len(nodes))
+	l.last++
+	request := &weirv1.FilesSought{Number: l.last, Files: files}
 	l.pending[request.Number] = responses
 	l.mu.Unlock()
 	defer func() {
@@ -81,26 +102,27 @@ func (l *FileLocator) Locate(ctx context.Context, files []*weirv1.InputFile) ([]
 		defer l.mu.Unlock()
 		delete(l.pending, request.Number)
 	}()
-
-	all := make([]uint32, len(files))
-	for i := range all {
-		all[i] = uint32(i)
+	for _, node := range nodes {
+		sending.Go(func() { // The buffer may be full, because schedules often fire at the same time.
+			select {
+			case node <- request:
+			case <-ctx.Done():
+			}
+		})
 	}
-	if sent == 0 || missed > 0 {
-		return all, nil
-	}
-	missing := make(map[uint32]bool)
-	for range sent {
+	survey := Survey{Asked: len(nodes), lacking: make(map[uint32]int)}
+	for survey.Responded < survey.Asked {
 		select {
 		case indexes := <-responses:
+			survey.Responded++
 			for _, i := range indexes {
-				missing[i] = true
+				survey.lacking[i]++
 			}
 		case <-ctx.Done():
-			return all, nil
+			return survey
 		}
 	}
-	return slices.Sorted(maps.Keys(missing)), nil
+	return survey
 }
 
 // Deliver passes a response to its request, if that is still pending.

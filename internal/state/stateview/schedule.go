@@ -62,6 +62,10 @@ type Due struct {
 	Request  *weirv1.SubmitRunRequest
 	// Unmigrated is set while the schedule's owner has not been checked after an upgrade. The firing has to wait.
 	Unmigrated bool
+	// CreatedAt identifies the schedule among those that have had its name.
+	CreatedAt time.Time
+	// LiveInputs are the inputs whose files Request lacks, and must not be modified.
+	LiveInputs []string
 	// Names are the resolved names that Request inherited from its base.
 	Names []*weirv1.NameUse
 	// Starts and Earlier are the schedule's triggers, and must not be modified.
@@ -81,6 +85,7 @@ func DueFirings(m *state.Machine) (due []Due) {
 			return Due{
 				Schedule: s.Name, Team: s.Team, User: s.User, Firing: proto.CloneOf(s.Waiting[0]), Request: proto.CloneOf(s.Request),
 				Unmigrated: isUnmigrated(m, s), Names: rules.CloneAll(s.Names), Starts: s.Starts, Earlier: s.Earlier, NotBefore: notBefore,
+				CreatedAt: s.CreatedAt.AsTime(), LiveInputs: s.LiveInputs,
 			}
 		}
 		switch {
@@ -108,7 +113,7 @@ func Schedules(m *state.Machine, name string) []*weirv1.Schedule {
 			Starts: s.Starts, Overlap: s.Overlap, Paused: s.Paused, CreatedAt: s.CreatedAt, Decided: s.Decided, Waiting: s.Waiting,
 			Firings: s.Firings, Dropped: s.Dropped, RunId: s.RunId, RunNumber: s.RunNumber, RunAt: s.RunAt, Problem: s.Problem, User: s.User, Team: s.Team,
 			Authority: s.Authority, Suspended: s.Suspended, CatchUp: s.CatchUp, DeadlineMs: s.DeadlineMs, Backfill: s.Backfill,
-			Drops: s.Drops[max(len(s.Drops)-1, 0):], Earlier: s.Earlier,
+			Drops: s.Drops[max(len(s.Drops)-1, 0):], Earlier: s.Earlier, LiveInputs: s.LiveInputs,
 		}
 		summary = proto.CloneOf(summary)
 		if intervals.HasTimesLeft(s.Backfill) {
@@ -119,6 +124,16 @@ func Schedules(m *state.Machine, name string) []*weirv1.Schedule {
 		found = append(found, summary)
 	}
 	return found
+}
+
+// ScheduleFiles returns the input files that a schedule has stored. The caller must not modify them.
+func ScheduleFiles(m *state.Machine, name string) []*weirv1.InputFile {
+	for _, s := range m.VisibleSchedules() {
+		if s.Name == name {
+			return s.Request.Files
+		}
+	}
+	return nil
 }
 
 func isBacklogFull(m *state.Machine, s *weirv1.Schedule) bool {

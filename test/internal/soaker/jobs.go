@@ -216,7 +216,7 @@ var jobs = []job{
 	},
 	{name: "replicas", minutes: 7, contents: "the comparison of replicas with 100,000 runs and deployments", tests: e2e("TestComparisonOfLargeStates")},
 	{name: "upgrade", minutes: 6, contents: "rolling upgrades from every release, and their agents", setupTest: "TestReleasesBuild", tests: e2e(`
-		TestReleasesBuild TestRollingUpgrade TestActiveStateWithEarlierAgents TestLegacyPortsServeAfterAnUpgrade`)},
+		TestReleasesBuild TestRollingUpgrade TestActiveStateWithEarlierAgents TestLegacyPortsServeAfterAnUpgrade TestScheduleKeepsItsFilesAfterAnUpgrade`)},
 	{
 		name: "upgrade-training", minutes: 6, contents: "training that continues during an upgrade from every release",
 		setupTest: "TestReleasesBuild", tests: e2e("TestReleasesBuild TestTrainingContinuesDuringUpgrade"),

@@ -1791,7 +1791,7 @@ export type webhooks = Record<string, never>;
 export interface components {
     schemas: {
         AddVersionRequest: {
-            /** @description A stored file or directory, as JSON. The new version of the dataset has its files, and those of the latest version that have other names. Only kind and name are set in version then. */
+            /** @description A stored file or directory, as JSON. The new version of the dataset has its files, and those of the latest version that have other names. Only kind and name are set in version then. The JSON object may list "partitions": key=value directories whose files in the latest version are left out. */
             append?: string;
             /** @description Idempotency key. */
             request_id?: string;
@@ -1803,7 +1803,7 @@ export interface components {
             version?: components["schemas"]["NamedVersion"];
         };
         AddVersionResponse: {
-            /** @description After an append, the names that the previous version had too. */
+            /** @description After an append, the files and the partitions of the previous version that were replaced. */
             replaced?: string[];
             version?: components["schemas"]["NamedVersion"];
         };
@@ -2062,10 +2062,15 @@ export interface components {
         ChangeBucketAccessResponse: Record<string, never>;
         ChangeDeploymentRequest: {
             /**
-             * @description The action: scale, promote, rollback or traffic.
+             * @description The action: scale, promote, rollback, traffic or choose_data.
              * @enum {string}
              */
-            action?: "unspecified" | "scale" | "promote" | "rollback" | "traffic";
+            action?: "unspecified" | "scale" | "promote" | "rollback" | "traffic" | "choose_data";
+            /**
+             * @description For rollback and choose_data: whether later warm starts keep the records of the rejected version, or drop them.
+             * @enum {string}
+             */
+            data?: "unspecified" | "keep" | "drop";
             /** @description Deployment name. */
             name?: string;
             /** @description Reason for the change, recorded in the deployment's history. */
@@ -2388,6 +2393,19 @@ export interface components {
             bytes?: number;
             digest?: string;
         };
+        /** @description Continuation is how a train step continues its base model, if that differs from its settings. */
+        Continuation: {
+            /** @description The value that replaces the setting "from", as JSON. It is "null" to start from scratch, and empty to keep the setting. */
+            base?: string;
+            /** @description The replay has learned all records, so its last job is the step's result. */
+            complete?: boolean;
+            /** @description The records that count as learned in addition to those of the base model, as JSON. */
+            learned?: string;
+            /** @description The step whose model is the base, while a replay is in progress. */
+            replay?: string;
+            /** @description How often the step has been revised. */
+            revisions?: number;
+        };
         /** @description Coordinator is a member of the control plane. */
         Coordinator: {
             /** @description host:port of the coordinator's API. */
@@ -2585,6 +2603,11 @@ export interface components {
             model?: string;
             /** @description Upper autoscaling bound. */
             most_replicas?: number;
+            /**
+             * Format: date-time
+             * @description The logical time at which the current version was deployed. Since log format 12.
+             */
+            moved_at?: string;
             name?: string;
             /** @description The version that will replace the current one once enough processes have loaded it. */
             next?: components["schemas"]["Exchange"];
@@ -4082,6 +4105,8 @@ export interface components {
             matching?: number;
             /** @description Total number of waiting gangs. */
             total?: number;
+            /** @description The runs that wait for another run to continue a model first. They need no nodes yet, so they have no position or step. */
+            turns?: components["schemas"]["QueuedGang"][];
         };
         ListRunsResponse: {
             /** @description Human-readable hint about names in the filter that no run has. */
@@ -4429,6 +4454,8 @@ export interface components {
         ModelVersion: {
             /** @description Output only. */
             aliases?: string[];
+            /** @description The manifest of the checkpoint from which the version was exported. Since log format 12, as are the following fields. */
+            checkpoint?: string;
             /** Format: date-time */
             created_at?: string;
             /** @description Output only. Deployments that serve this version. */
@@ -4436,15 +4463,28 @@ export interface components {
             digest?: string;
             /** @description Output only. It is unknown whether higher or lower scores are better, so lower_is_better has no meaning. */
             direction_unknown?: boolean;
+            /** @description For each alias that a run moved to this version, the version that it had before; 0 for none. */
+            displaced?: {
+                [key: string]: number;
+            };
+            /** @description The version did not become "latest", because a backfill, a retry or a replay made it. */
+            held_back?: boolean;
+            /** @description A replay has registered the version, so that a later one can continue from it. */
+            intermediate?: boolean;
             lineage?: components["schemas"]["Lineage"];
             lower_is_better?: boolean;
             /** @description The run's main metric, such as "evaluate.accuracy". */
             metric?: string;
             model?: string;
+            /** @description The nearest registered version of this model that the version continues by a warm start; 0 for none. */
+            parent?: number;
             /** @description Directory of the exported files in the blob store. */
             prefix?: string;
             /** @description Output only, and set together with run. If the version was refitted on more data, the digest of the model that was evaluated in its place, and to which score belongs. */
             refit_of?: string;
+            rejections?: components["schemas"]["VersionRejection"][];
+            /** @description The version whose history a replay has corrected to make this one; 0 for none. */
+            replaces?: number;
             /** @description Number of the run that produced the version. run, metric, score and lower_is_better are set only in responses about a single model, and only if the run is known. */
             run?: number;
             run_id?: string;
@@ -4964,6 +5004,8 @@ export interface components {
             replaced?: boolean;
         };
         PutScheduleRequest: {
+            /** @description The file inputs that keep the files that they have now. Each run lists the files of the other inputs again, so the request is refused unless the cluster can read those in place. */
+            fixed_inputs?: string[];
             /** @description Idempotency key. */
             request_id?: string;
             run?: components["schemas"]["SubmitRunRequest"];
@@ -5209,6 +5251,15 @@ export interface components {
             /** @description The training step, counted from 1, or the round of a tree model. */
             step?: number;
         };
+        /** @description ReplayedJob is a training job of a model's history that runs again. */
+        ReplayedJob: {
+            /** @description The digest of the model that the job trained. */
+            digest?: string;
+            /** @description The stored list of the files to train on, as JSON. */
+            files?: string;
+            /** @description "<run id>/<step>". */
+            training?: string;
+        };
         RequireTLSRequest: {
             /** @description Requires TLS even if that disconnects some nodes. */
             force?: boolean;
@@ -5319,6 +5370,8 @@ export interface components {
             around?: {
                 [key: string]: unknown;
             };
+            /** @description No step starts, because other runs have their turns first. */
+            awaits_turn?: boolean;
             /** @description Backfill.id, if a backfill started the run. */
             backfill?: number;
             /** @description See Children.body. A child run has no spec. */
@@ -5332,6 +5385,10 @@ export interface components {
             /** @description Index of the log entry that last changed the run. */
             changed_index?: number;
             code?: components["schemas"]["CodeFolder"][];
+            /** @description By the name of the train step. */
+            continuations?: {
+                [key: string]: components["schemas"]["Continuation"];
+            };
             /**
              * Format: date-time
              * @description When the deadline expires. A retry sets it again.
@@ -5341,6 +5398,8 @@ export interface components {
             deadline_missed?: boolean;
             /** @description The workflow's deadline; 0 for none. */
             deadline_ms?: number;
+            /** @description The deployments that the run's steps deploy to. An empty name stands for the name of the model. */
+            deploys_to?: string[];
             /** @description The outputs from before a retry, until the run succeeds again. Since log format 10. */
             earlier_outputs?: {
                 [key: string]: string;
@@ -5413,6 +5472,8 @@ export interface components {
             priority?: "unspecified" | "low" | "normal" | "high";
             /** @description Why a search stopped this trial early; empty if it did not. Since log format 6, as is the next field. */
             pruned?: string;
+            /** @description For a child run that replays a job: the version that the replay replaces. */
+            replaces?: number;
             /** @description Id of the run that this one reproduces, whose searches it replays. */
             replays?: string;
             /** @description Id of the request that created the run. */
@@ -5421,6 +5482,8 @@ export interface components {
             results?: {
                 [key: string]: string;
             };
+            /** @description A user has retried the run. */
+            retried?: boolean;
             /** @description The schedule that started the run; empty if a user did. */
             schedule?: string;
             seed?: number;
@@ -5446,6 +5509,10 @@ export interface components {
             timeout_ms?: number;
             /** @description The user who triggered or backfilled the run's schedule, or an earlier schedule of its chain. Since log format 7. */
             triggered_by?: string;
+            /** @description The names that the run continues with a warm start and publishes to. A child run has none. Since log format 12, as are the following fields. */
+            turns?: components["schemas"]["Turn"][];
+            /** @description The run failed during its turn. It stops its successors whose data lacks its records, until it is retried or cancelled. */
+            unlearned?: boolean;
             /** @description Login name of the submitter, as reported by the client. It is a label and grants no permissions. */
             user?: string;
             /** @description Name of the workflow. */
@@ -5604,6 +5671,10 @@ export interface components {
             earlier?: components["schemas"]["EarlierTriggers"][];
             /** @description Total number of firings. */
             firings?: number;
+            /** @description Output only. The file inputs for which every run gets the files that were recorded when the schedule was added, sorted. */
+            fixed_inputs?: string[];
+            /** @description The file inputs whose files are listed and hashed for each run, sorted. Since log format 12. */
+            live_inputs?: string[];
             /** @description Name of the workflow. */
             name?: string;
             /** @description The registered names behind the values that the request took from its base. Since log format 6. */
@@ -6185,6 +6256,8 @@ export interface components {
             reason?: string;
             /** @description How the training steps that a job has repeated compare with their records. Since log format 9. */
             replay?: components["schemas"]["Replay"];
+            /** @description Set for a step that Weir has added to the run, whose child run replays an earlier job. Since log format 12. */
+            replayed?: components["schemas"]["ReplayedJob"];
             /** @description The command sets "reproducible". Since log format 9, as is the next field. */
             reproducible?: boolean;
             /** @description Number of times that lost processes were replaced in this attempt. Since log format 2, processes that fail together count once, and the count is reset when a training job passes its furthest training step. */
@@ -6665,6 +6738,18 @@ export interface components {
             /** @description For a canary: the traffic share of each stage. */
             steps?: (number | string)[];
         };
+        /** @description Turn is the right of a run to continue a model's name and to publish its result there. */
+        Turn: {
+            /** @description An alias, or "latest". */
+            alias?: string;
+            model?: string;
+            /** @description The run has moved the name. */
+            published?: boolean;
+            /** @description The steps that may move the name. The turn ends with the last of them. */
+            steps?: string[];
+            /** @description The version that the name had when the run resolved it or last moved it; 0 for none. */
+            version?: number;
+        };
         UndrainNodeRequest: {
             /** @description Node name. */
             node?: string;
@@ -6734,6 +6819,14 @@ export interface components {
             /** @description The requests are shadow copies, whose responses are discarded. */
             shadow?: boolean;
             version?: number;
+        };
+        /** @description VersionRejection records that a deployment has rolled a version back. */
+        VersionRejection: {
+            /** @description The aliases that returned to their earlier versions. */
+            aliases?: string[];
+            /** @enum {string} */
+            data?: "unspecified" | "keep" | "drop";
+            deployment?: string;
         };
         /** @description Wait explains why a step is blocked. */
         Wait: {
@@ -7626,7 +7719,7 @@ export interface operations {
             query?: never;
             header?: never;
             path: {
-                /** @description The action: scale, promote, rollback or traffic. */
+                /** @description The action: scale, promote, rollback, traffic or choose_data. */
                 action: string;
                 /** @description Deployment name. */
                 name: string;

@@ -249,19 +249,23 @@ func timeToBackfill(s *weirv1.Schedule, table timetable.Timetable, t time.Time) 
 // runBackfills advances backfills as their runs end, until ctx is canceled. It is separate from runSchedules, so that a
 // slow index cannot delay a scheduled run.
 func (c *call) runBackfills(ctx context.Context) {
+	slow := newBackground(c.Logger())
+	defer slow.wait()
 	for ctx.Err() == nil {
 		start := time.Now()
 		var due []*weirv1.Schedule
 		var retryAt time.Time
 		changed := c.Watch(fsm.TopicSchedules, func(m *state.Machine) { due = stateview.DueBackfills(m) })
 		for _, s := range due {
-			if err := c.advanceBackfill(ctx, s); err != nil && ctx.Err() == nil {
+			if len(s.LiveInputs) > 0 {
+				slow.start(ctx, s.Name, func() error { return c.advanceBackfill(ctx, s) })
+			} else if err := c.advanceBackfill(ctx, s); err != nil && ctx.Err() == nil {
 				c.Logger().Debug("backfill not advanced yet", "schedule", s.Name, "error", err)
 				retryAt = time.Now().Add(consensus.RetryInterval)
 			}
 		}
 		elapsed := time.Since(start)
-		wait.Until(ctx, changed, retryAt)
+		slow.until(ctx, changed, retryAt)
 		wait.Throttle(ctx, start, elapsed)
 	}
 }
@@ -302,6 +306,7 @@ func (c *call) advanceBackfill(ctx context.Context, s *weirv1.Schedule) error {
 		firing.LogicalTime.Backfill = true
 		due := stateview.Due{
 			Schedule: s.Name, Team: s.Team, User: s.User, Firing: firing, Request: s.Request, Names: s.Names, Starts: s.Starts, Earlier: s.Earlier, Backfill: b,
+			CreatedAt: s.CreatedAt.AsTime(), LiveInputs: s.LiveInputs,
 		}
 		if err := c.submitFiring(ctx, due); err != nil {
 			return err

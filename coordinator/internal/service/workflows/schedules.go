@@ -3,7 +3,6 @@ package workflows
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strconv"
@@ -16,10 +15,8 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
-	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/access"
@@ -38,6 +35,8 @@ import (
 // runSchedules commits cron triggers as they come due and submits the runs of firings, until ctx is canceled. Package
 // state decides which triggers become firings.
 func (c *call) runSchedules(ctx context.Context) {
+	slow := newBackground(c.Logger())
+	defer slow.wait()
 	for ctx.Err() == nil {
 		start := time.Now()
 		var schedules []*weirv1.Schedule
@@ -59,7 +58,9 @@ func (c *call) runSchedules(ctx context.Context) {
 				}
 				continue
 			}
-			if err := c.submitFiring(ctx, firing); err != nil && ctx.Err() == nil {
+			if len(firing.LiveInputs) > 0 {
+				slow.start(ctx, firing.Schedule, func() error { return c.submitFiring(ctx, firing) })
+			} else if err := c.submitFiring(ctx, firing); err != nil && ctx.Err() == nil {
 				c.Logger().Debug("scheduled run not submitted yet", "schedule", firing.Schedule, "error", err)
 				if retryAt := now.Add(consensus.RetryInterval); next.IsZero() || retryAt.Before(next) {
 					next = retryAt
@@ -70,7 +71,7 @@ func (c *call) runSchedules(ctx context.Context) {
 		if !next.IsZero() {
 			next = start.Add(next.Sub(now)) // on the monotonic clock
 		}
-		wait.Until(ctx, changed, next)
+		slow.until(ctx, changed, next)
 		wait.Throttle(ctx, start, elapsed)
 	}
 }
@@ -112,16 +113,26 @@ func (c *call) submitFiring(ctx context.Context, due stateview.Due) error {
 		return c.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_Cancel{Cancel: due.Replaces}})
 	}
 	scoped := c.forSchedule(due)
-	run, err := scoped.compile(auth.WithTeam(ctx, due.Team), due.Request, scoped.triggerNames(due.Firing)...)
-	if err == nil && intervals.IsBackfill(due.Firing) { // An older node may have joined since the backfill began.
-		err = c.requireTimes(ctx, "backfill")
-	}
 	var overQuota error
 	if c.Blobs().Store != nil {
 		overQuota = c.retention.Collector().CheckQuota(ctx, due.Team)
 	}
-	if err = cmp.Or(err, overQuota); err != nil {
-		return c.failFiring(auth.WithTeam(ctx, due.Team), due, err, overQuota == nil) // A team over its quota does not run failure handlers either.
+	if overQuota != nil {
+		return c.failFiring(auth.WithTeam(ctx, due.Team), due, overQuota, false) // A team over its quota does not run failure handlers either.
+	}
+	request, err := scoped.withCurrentFiles(ctx, due)
+	if mustWait(ctx, due, err) {
+		return err
+	}
+	var run *weirv1.Run
+	if err == nil {
+		run, err = scoped.compile(auth.WithTeam(ctx, due.Team), request, scoped.triggerNames(due.Firing)...)
+	}
+	if err == nil && intervals.IsBackfill(due.Firing) { // An older node may have joined since the backfill began.
+		err = c.requireTimes(ctx, "backfill")
+	}
+	if err != nil {
+		return c.failFiring(auth.WithTeam(ctx, due.Team), due, err, true)
 	}
 	return c.submitScheduled(ctx, due, run)
 }
@@ -196,7 +207,9 @@ func (h Handler) PutSchedule(ctx context.Context, request *weirv1.PutScheduleReq
 	options := workflow.Options{Inputs: run.GetInputs(), Workflows: run.GetWorkflows(), Secrets: c.secretChecker(ctx), Destinations: c.destinationChecker(ctx)}
 	options.Buckets = c.bucketChecker(ctx)
 	compiled, err := workflow.Compile(run.GetSpecName(), run.GetSpec(), options)
+	var fileInputs []workflow.NeededFile
 	if err == nil {
+		fileInputs = compiled.FileInputs()
 		options.Names = (&nameResolver{call: c.forTeam(c.Team()), triggers: compiled.Starts}).find
 		compiled, err = workflow.Compile(run.GetSpecName(), run.GetSpec(), options)
 	}
@@ -222,11 +235,16 @@ func (h Handler) PutSchedule(ctx context.Context, request *weirv1.PutScheduleReq
 	if err := c.checkDeployPermission(run); err != nil {
 		return nil, err
 	}
-	response := &weirv1.PutScheduleResponse{Warnings: frozenInputs(compiled, run.GetFiles())}
+	liveInputs, err := c.forTeam(cmp.Or(c.Team(), auth.CallerTeam(ctx))).separateLiveInputs(ctx, run, fileInputs, request.GetFixedInputs())
+	if err != nil {
+		return nil, err
+	}
+	response := new(weirv1.PutScheduleResponse)
 	c.View(func(m *state.Machine) { response.Replaced = len(stateview.Schedules(m, compiled.Name)) > 0 })
 	run.Code = c.storableCode(run.Code)
 	schedule := &weirv1.Schedule{Name: compiled.Name, Request: run, Starts: compiled.Starts, Overlap: compiled.Overlap, User: auth.CallOf(ctx).User}
 	schedule.CatchUp, schedule.DeadlineMs = compiled.CatchUp, uint64(compiled.Deadline.Milliseconds())
+	schedule.LiveInputs = liveInputs
 	if c.Has(rules.Notify) { // Otherwise no destination exists.
 		schedule.Notify = compiled.Notify
 	}
@@ -247,21 +265,6 @@ func (h Handler) PutSchedule(ctx context.Context, request *weirv1.PutScheduleReq
 	return response, err
 }
 
-// frozenInputs warns of each input that is a directory or a glob. A user may expect later runs to find its new files.
-func frozenInputs(w *workflow.Workflow, files []*weirv1.InputFile) (warnings []string) {
-	for _, input := range w.Inputs() {
-		var name string
-		if input.Kind != workflow.File || json.Unmarshal([]byte(input.Value), &name) != nil {
-			continue
-		}
-		if selected := source.Select(name, files); len(selected) > 0 && selected[0].Path != name {
-			warnings = append(warnings, fmt.Sprintf("input %s: the schedule records the %s that %s has now; for files that are added later, "+
-				"register a dataset, or pass the path as a string to a command that is not cached", input.Name, humanize.Amount(len(selected), "file"), name))
-		}
-	}
-	return warnings
-}
-
 // transitionOf returns the first interval of a schedule's new cron triggers, if it was added to replace others.
 func transitionOf(s *weirv1.Schedule) *weirv1.LogicalTime {
 	table, err := timetable.Of(s)
@@ -277,8 +280,15 @@ func transitionOf(s *weirv1.Schedule) *weirv1.LogicalTime {
 func (h Handler) ListSchedules(ctx context.Context, request *weirv1.ListSchedulesRequest) (*weirv1.ListSchedulesResponse, error) {
 	c := h.newCall(ctx)
 	response := new(weirv1.ListSchedulesResponse)
-	err := c.Read(ctx, func(m *state.Machine) { response.Schedules = stateview.Schedules(m, request.GetName()) })
+	files := make(map[string][]*weirv1.InputFile)
+	err := c.Read(ctx, func(m *state.Machine) {
+		response.Schedules = stateview.Schedules(m, request.GetName())
+		for _, schedule := range response.Schedules {
+			files[schedule.Name] = stateview.ScheduleFiles(m, schedule.Name)
+		}
+	})
 	for _, schedule := range response.Schedules {
+		schedule.FixedInputs = fixedInputs(schedule, files[schedule.Name])
 		schedule.Described = workflow.DescribeStarts(schedule.Starts)
 		if schedule.Suspended != "" { // Clients that do not know suspensions show the problem.
 			schedule.Problem = intervals.Suspension(schedule)

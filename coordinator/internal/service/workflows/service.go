@@ -120,8 +120,7 @@ func (h Handler) LocateFiles(ctx context.Context, request *weirv1.LocateFilesReq
 	if err := c.retention.CheckQuota(ctx, c.Team(), ""); err != nil {
 		return nil, err
 	}
-	missing, err := c.files.Locate(ctx, request.GetFiles())
-	return &weirv1.LocateFilesResponse{Absent: missing}, err
+	return &weirv1.LocateFilesResponse{Absent: c.files.Locate(ctx, request.GetFiles())}, nil
 }
 
 // StoreObjects stores uploaded chunks. Chunking makes uploads resumable.

@@ -102,6 +102,10 @@ export function Compose({ base, text, label, data }: ComposeProps) {
       ? ['weir submit --from-run', base, ...flags].join(' ')
       : `weir submit workflow.yaml${rerunAll ? ' --fresh' : isClone ? ` --from-run ${base}` : ''}`
 
+  const pathInputs = inputs.filter(({ type, value }) => type === 'file' && /^\/|:\/\//.test(String(value))).map(({ name }) => name ?? '')
+  const addSchedule = (fixed: string[]) =>
+    schedule.mutate({ body: { run: draft.request(), fixed_inputs: fixed } }, { onSuccess: () => navigate('/schedules') })
+
   let sentence = 'Review the parameters, then start the run.'
   if (errors.length > 0) sentence = `Fix ${errors.length} ${errors.length === 1 ? 'error' : 'errors'} to start the run.`
   else if (missing.length > 0) sentence = `Enter a value for ${missing.map((input) => input.name).join(', ')}.`
@@ -124,7 +128,7 @@ export function Compose({ base, text, label, data }: ComposeProps) {
               busy={schedule.isPending && 'Scheduling…'}
               disabled={!ready}
               title="weir schedule add workflow.yaml"
-              onClick={() => schedule.mutate({ body: { run: draft.request() } }, { onSuccess: () => navigate('/schedules') })}
+              onClick={() => addSchedule([])}
             >
               {`Schedule: ${checked?.starts?.join('; ')}`}
             </Button>
@@ -142,6 +146,11 @@ export function Compose({ base, text, label, data }: ComposeProps) {
               {error.message}
             </Notice>
           ),
+      )}
+      {schedule.error && pathInputs.length > 0 && (
+        <p>
+          <Button onClick={() => addSchedule(pathInputs)}>{`Schedule with fixed inputs: ${pathInputs.join(', ')}`}</Button>
+        </p>
       )}
       {!checked && !draft.error && <Skeleton rows={10} />}
       {checked && (

@@ -3,6 +3,7 @@ import { type Schemas, useGet } from '../../api'
 import { Button, type DataColumn, DataTable, Duration, Empty, Notice, Page, QueryView, StateMark, stateLabel, useParameter } from '../../ui'
 import { wallClock } from '../../ui/wallclock'
 import { BackfillButton, BackfillProgress } from './backfill'
+import { describeFixed } from './fixed'
 import './schedule.css'
 
 type Interval = Schemas['Interval']
@@ -34,6 +35,7 @@ export default function Schedule() {
   return (
     <Page title={name} sentence={summarize(schedule, query.data?.intervals ?? [])} actions={canBackfill && <BackfillButton name={name} />}>
       {schedule?.backfill && <BackfillProgress name={name} backfill={schedule.backfill} />}
+      {schedule?.fixed_inputs?.length ? <p className="faint">{describeFixed(schedule.fixed_inputs)}</p> : null}
       {query.data?.warnings?.map((warning) => (
         <Notice key={warning}>{warning}</Notice>
       ))}

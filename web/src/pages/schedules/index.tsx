@@ -17,6 +17,7 @@ import {
   Time,
   useParameter,
 } from '../../ui'
+import { describeFixed } from '../schedule/fixed'
 import './schedules.css'
 
 type Schedule = Schemas['Schedule']
@@ -128,6 +129,7 @@ function Row({ schedule }: { schedule: Schedule }) {
         />
       </div>
       {schedule.problem && <Notice kind="error">{schedule.problem}</Notice>}
+      {schedule.fixed_inputs?.length ? <p className="faint wide">{describeFixed(schedule.fixed_inputs)}</p> : null}
       {waiting > 0 && (
         <p className="faint wide">{`${waiting} ${waiting === 1 ? 'run is' : 'runs are'} queued until the current run finishes.`}</p>
       )}

@@ -72,17 +72,20 @@ func newScheduleAddCommand() *cobra.Command {
 		Long: `Store a workflow and run it whenever a trigger in its 'start' field fires. An existing
 schedule with the same name is replaced.
 
-The workflow's files are uploaded now and are not read again. For data that changes,
-register a dataset with 'weir data add' and refer to it by name.`,
-		Example: "  weir schedule add nightly.yaml -p epochs=3",
+The workflow and its code are stored now. Each run reads the files that its file inputs
+have at that time, so the cluster must be able to read them in place: in a bucket, or on
+a file system that the coordinators and nodes share. Any other file input is refused,
+unless --fixed names it. Every run then gets the files that the input has now.`,
+		Example: "  weir schedule add nightly.yaml -p epochs=3\n  weir schedule add nightly.yaml --fixed countries",
 		Args:    cobra.ExactArgs(1),
 		RunE:    opts.run,
 	}
 	cmdline.AddParameterFlag(cmd, &opts.parameters)
+	cmd.Flags().StringArrayVar(&opts.fixed, "fixed", nil, "file `input` that keeps the files that it has now (repeatable)")
 	return cmd
 }
 
-type scheduleAddOptions struct{ parameters []string }
+type scheduleAddOptions struct{ parameters, fixed []string }
 
 func (opts *scheduleAddOptions) run(cmd *cobra.Command, args []string) error {
 	submission, err := cmdline.PrepareWorkflow(cmd.Context(), args[0], opts.parameters)
@@ -94,7 +97,8 @@ func (opts *scheduleAddOptions) run(cmd *cobra.Command, args []string) error {
 		if err := submission.Store(ctx, client, transfer.UploadProgress()); err != nil {
 			return err
 		}
-		response, err := client.PutSchedule(ctx, &weirv1.PutScheduleRequest{RequestId: cmdline.NewRequestID(), Run: submission.Request})
+		request := &weirv1.PutScheduleRequest{RequestId: cmdline.NewRequestID(), Run: submission.Request, FixedInputs: opts.fixed}
+		response, err := client.PutSchedule(ctx, request)
 		if err != nil {
 			return err
 		}
@@ -106,6 +110,12 @@ func (opts *scheduleAddOptions) run(cmd *cobra.Command, args []string) error {
 		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s %s: %s\n", s.GetName(), verb, strings.Join(workflow.DescribeStarts(s.GetStarts()), "; "))
 		if err == nil && s.GetNext() != nil {
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "  next     %s\n", formatNext(s, time.Now()))
+		}
+		if err == nil && len(s.GetLiveInputs()) > 0 {
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "  inputs   %s: listed again for each run\n", strings.Join(s.GetLiveInputs(), ", "))
+		}
+		if err == nil && len(s.GetFixedInputs()) > 0 {
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "  fixed    %s: the same files in every run\n", strings.Join(s.GetFixedInputs(), ", "))
 		}
 		if t := response.GetTransition(); err == nil && t != nil {
 			_, err = fmt.Fprintf(cmd.OutOrStdout(), "  interval %s to %s, which joins the old times to the new ones\n", t.IntervalStart, t.IntervalEnd)
@@ -206,7 +216,8 @@ func formatNext(s *weirv1.Schedule, now time.Time) string {
 func listSchedules(schedules []*weirv1.Schedule, now time.Time) output.List {
 	l := output.List{
 		Value: output.Messages(schedules), EmptyMessage: "no schedules; create one with 'weir schedule add FILE'",
-		Header: []string{"SCHEDULE", "STARTS", "NEXT", "LAST RUN", "WAITING", "PROBLEM", "DROPPED", "OVERLAP", "ADDED", "OWNER", "BACKFILL"}, DefaultColumns: 6,
+		Header:         []string{"SCHEDULE", "STARTS", "NEXT", "LAST RUN", "WAITING", "FIXED INPUTS", "PROBLEM", "DROPPED", "OVERLAP", "ADDED", "OWNER", "BACKFILL"},
+		DefaultColumns: 7,
 	}
 	for _, s := range schedules {
 		last := "-"
@@ -223,7 +234,7 @@ func listSchedules(schedules []*weirv1.Schedule, now time.Time) output.List {
 		problem, _, _ := strings.Cut(s.GetProblem(), "\n")
 		l.Rows = append(l.Rows, []string{
 			s.GetName(), strings.Join(workflow.DescribeStarts(s.GetStarts()), "; "),
-			formatNext(s, now), last, strconv.Itoa(len(s.GetWaiting())), output.OrDash(problem),
+			formatNext(s, now), last, strconv.Itoa(len(s.GetWaiting())), output.OrDash(strings.Join(s.GetFixedInputs(), ", ")), output.OrDash(problem),
 			strconv.FormatUint(s.GetDropped(), 10), s.GetOverlap(), output.Age(s.GetCreatedAt(), now), output.OrDash(s.GetUser()), backfill,
 		})
 	}
