@@ -361,9 +361,9 @@ class Cluster:
 
         Returns:
             One dictionary per version, newest first, with `model`, `version`, `records`, and `accuracy` or `mae` and
-            `rmse`. A classifier also has `precision_CLASS` and `recall_CLASS`, and with two classes `auc`. Keys with the
-            prefix `recent_` cover the last 24 hours, and `mean_NAME` is the mean of another feedback value. The list's
-            `frame` method converts it to a data frame.
+            `rmse`. A classifier also has `precision_CLASS` and `recall_CLASS`, and with two classes `auc`, `log_loss`,
+            and the `calibration` of `positive_class`. Keys with the prefix `recent_` cover the last 24 hours, and
+            `mean_NAME` is the mean of another feedback value. The list's `frame` method converts it to a data frame.
 
         Raises:
             NotFound: The deployment does not exist.

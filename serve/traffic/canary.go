@@ -53,6 +53,8 @@ type CanaryState struct {
 	Control, Treatment Observed
 	// Verdict is the result from feedback. It is nil if the canary has no metric or the feedback has not been read yet.
 	Verdict *Verdict
+	// Labeled has the stage's labeled requests. It is nil if the canary needs no labels or they have not been read yet.
+	Labeled *Labeled
 }
 
 const (
@@ -76,7 +78,9 @@ func (c Canary) Test() Test {
 // statistically significant evidence, so one failure among few requests only delays the next stage.
 func DecideCanary(c Canary, s CanaryState, now time.Time) Decision {
 	waitReason := ""
-	for _, check := range []func(Canary, CanaryState) (failure, pending string){checkErrors, checkTailLatency, checkMedianLatency, checkQuality} {
+	for _, check := range []func(Canary, CanaryState) (failure, pending string){
+		checkErrors, checkTailLatency, checkMedianLatency, checkQuality, checkCalibration, checkLogLoss,
+	} {
 		failure, pending := check(c, s)
 		if failure != "" {
 			return Decision{Action: Rollback, Why: failure}

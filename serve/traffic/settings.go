@@ -37,8 +37,12 @@ type Canary struct {
 	Worse  float64 `json:"worse,omitempty"`
 	// Goal is the desired direction of the metric: GoalHigher (the default) or GoalLower.
 	Goal string `json:"goal,omitempty"`
-	// Window is how long feedback counts after a key's first prediction. It must be shorter than Pause, because each
-	// stage restarts the counts.
+	// Calibration is how far the candidate's calibration may be from 1, and LogLoss how far its log loss may exceed the
+	// current version's. Both need true labels. 0 means no limit.
+	Calibration float64 `json:"calibration,omitempty"`
+	LogLoss     float64 `json:"log_loss,omitempty"`
+	// Window is how long feedback counts after a key's first prediction, and a label after its request. It must be shorter
+	// than Pause, because each stage restarts the counts.
 	Window Milliseconds `json:"window,omitempty"`
 }
 
@@ -207,7 +211,16 @@ func (c Canary) Validate() error {
 		return errors.New("canary.worse needs canary.metric: the name of a value of the feedback")
 	case !(c.Worse >= 0) || math.IsInf(c.Worse, 0):
 		return fmt.Errorf("canary.worse must not be negative, got %v", c.Worse)
-	case c.Metric != "" && c.Window <= 0:
+	case !(c.Calibration >= 0 && c.Calibration < 1):
+		return fmt.Errorf("canary.calibration is the allowed distance from 1, so it must be at least 0 and less than 1, got %v", c.Calibration)
+	case !(c.LogLoss >= 0) || math.IsInf(c.LogLoss, 0):
+		return fmt.Errorf("canary.log_loss must not be negative, got %v", c.LogLoss)
+	case c.NeedsLabels() && Share(c.Steps[0]) == FullShare:
+		return errors.New("canary.steps must begin below 1, because calibration and log_loss are compared with the current version")
+	case c.NeedsLabels() && c.Window >= c.Pause:
+		return fmt.Errorf("canary.window must be shorter than canary.pause, because each stage waits for its labels: got %s and %s",
+			formatDuration(c.Window.Duration()), formatDuration(c.Pause.Duration()))
+	case (c.Metric != "" || c.NeedsLabels()) && c.Window <= 0:
 		return errors.New("canary.window must be longer than 0")
 	case c.Metric != "" && c.Window >= c.Pause:
 		return fmt.Errorf("canary.window must be shorter than canary.pause, since each step counts anew: got %s and %s",

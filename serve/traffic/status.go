@@ -90,6 +90,12 @@ func (c Canary) Conditions(s CanaryState, now time.Time) (list []*weirv1.TrialCo
 	if c.Metric != "" {
 		check(c.Metric+" not significantly worse", checkQuality)
 	}
+	if c.Calibration > 0 {
+		check(c.calibrationRule()+s.Labeled.describeCalibration(), checkCalibration)
+	}
+	if c.LogLoss > 0 {
+		check(c.logLossRule()+s.Labeled.describeLogLoss(), checkLogLoss)
+	}
 	return list
 }
 
@@ -150,7 +156,7 @@ func formatEstimate(c *weirv1.TrialComparison) string {
 	return fmt.Sprintf("%s%s (%s CI %s to %s)", format(c.Difference), unit, formatPercent(c.Confidence), format(c.Low), format(c.High))
 }
 
-// Checks describes what a canary checks. Without a metric it also warns that a version with wrong predictions passes.
+// Checks describes what a canary checks. Without a check of quality it also warns that a version with wrong predictions passes.
 func (c Canary) Checks() string {
 	checks := []string{fmt.Sprintf("error rate (at most %s above the current version's)", percentagePoints(c.Errors))}
 	var latency []string
@@ -163,10 +169,21 @@ func (c Canary) Checks() string {
 	if len(latency) > 0 {
 		checks = append(checks, "latency ("+strings.Join(latency, ", ")+")")
 	}
-	if c.Metric != "" {
-		return "The canary checks " + strings.Join(checks, ", ") + " and the mean of " + c.Metric + " in the feedback."
+	if c.Calibration > 0 {
+		checks = append(checks, c.calibrationRule())
 	}
-	return "The canary checks " + strings.Join(checks, " and ") + ". It does not check prediction quality, because no feedback metric is set (canary.metric)."
+	if c.LogLoss > 0 {
+		checks = append(checks, c.logLossRule())
+	}
+	if c.Metric != "" {
+		checks = append(checks, "the mean of "+c.Metric+" in the feedback")
+	}
+	if c.Metric != "" || c.NeedsLabels() {
+		last := len(checks) - 1
+		return "The canary checks " + strings.Join(checks[:last], ", ") + " and " + checks[last] + "."
+	}
+	return "The canary checks " + strings.Join(checks, " and ") +
+		". It does not check prediction quality, because canary.metric, canary.calibration and canary.log_loss are not set."
 }
 
 // percentagePoints formats an absolute difference between two rates.

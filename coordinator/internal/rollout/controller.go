@@ -126,7 +126,7 @@ func (ctl *Controller) decideRollout(ctx context.Context, d *weirv1.Deployment, 
 		}
 	}
 	var result feedbackResult
-	if plan.Test != nil || (plan.Canary != nil && plan.Canary.Metric != "") {
+	if plan.Test != nil || (plan.Canary != nil && (plan.Canary.Metric != "" || plan.Canary.NeedsLabels())) {
 		result = ctl.latestFeedback(ctx, d, now, timeout)
 	}
 	switch {
@@ -135,8 +135,11 @@ func (ctl *Controller) decideRollout(ctx context.Context, d *weirv1.Deployment, 
 	case plan.Test != nil:
 		return traffic.DecideTest(*plan.Test, *result.verdict), result.verdict
 	case plan.Canary != nil:
-		canary.Verdict = result.verdict // Without a verdict, error rates and latencies still apply.
-		return traffic.DecideCanary(*plan.Canary, canary, now), result.verdict
+		if plan.Canary.Metric != "" {
+			canary.Verdict = result.verdict // Without a verdict, error rates and latencies still apply.
+		}
+		canary.Labeled = result.labeled
+		return traffic.DecideCanary(*plan.Canary, canary, now), canary.Verdict
 	}
 	return traffic.Decision{}, nil
 }
@@ -193,6 +196,7 @@ type feedbackRead struct {
 type feedbackResult struct {
 	verdict     *traffic.Verdict
 	differences *traffic.Differences // for a shadow rollout
+	labeled     *traffic.Labeled     // for a canary that needs labels
 	err         error
 }
 
@@ -214,7 +218,7 @@ func (ctl *Controller) latestFeedback(ctx context.Context, d *weirv1.Deployment,
 	}
 	if !r.inProgress && now.Sub(r.start) >= verdictInterval {
 		r.inProgress, r.start = true, now
-		ctl.term.Go(func() { ctl.readFeedback(r, d.Trial, now) })
+		ctl.term.Go(func() { ctl.readFeedback(r, d, now) })
 	}
 	v.mu.Unlock()
 	if timeout > 0 {
@@ -226,14 +230,19 @@ func (ctl *Controller) latestFeedback(ctx context.Context, d *weirv1.Deployment,
 }
 
 // readFeedback refreshes r from the store. Only the end of the term cancels it.
-func (ctl *Controller) readFeedback(r *feedbackRead, rollout *weirv1.Trial, now time.Time) {
+func (ctl *Controller) readFeedback(r *feedbackRead, d *weirv1.Deployment, now time.Time) {
 	var found feedbackResult
+	rollout := d.Trial
 	if rollout.Shadow {
 		differences, err := ctl.feedback.Differences(ctl.term.Context(), rollout, now)
 		found = feedbackResult{differences: &differences, err: err}
 	} else {
 		verdict, err := ctl.feedback.Verdict(ctl.term.Context(), rollout, rollout.ShareAt.AsTime(), now)
 		found = feedbackResult{verdict: &verdict, err: err}
+	}
+	plan, _ := traffic.ParsePlan(rollout.Plan) // decideRollout reports an invalid plan.
+	if found.err == nil && plan.Canary != nil && plan.Canary.NeedsLabels() {
+		found.labeled, found.err = ctl.feedback.Labeled(ctl.term.Context(), d, plan.Canary.Window.Duration(), now)
 	}
 	if found.err != nil {
 		found = feedbackResult{err: found.err}
@@ -327,6 +336,9 @@ func (ctl *Controller) describeRollout(ctx context.Context, d *weirv1.Deployment
 	}
 	decision, v := ctl.decideRollout(ctx, d, now, feedbackTimeout)
 	canary.Verdict = v
+	if plan.Canary != nil && plan.Canary.NeedsLabels() {
+		canary.Labeled = ctl.latestFeedback(ctx, d, now, feedbackTimeout).labeled
+	}
 	status := traffic.Status(plan, canary, false, now)
 	if plan.Canary != nil {
 		status.Checks = plan.Canary.Checks()

@@ -96,10 +96,11 @@ func (s *scorer) score(p prediction, f *weirv1.RequestFeedback) bool {
 		s.problem = max(s.problem, problem) // Any of the problems will do, but the choice must not depend on map order.
 		return false
 	}
-	addLoss(totalsOf(s.total, p.version), loss)
+	record := labeled{prediction: p, record: f.GetRecord(), class: hashClass(f.Label), labelTime: f.Time, loss: loss}
+	addRecord(totalsOf(s.total, p.version), record, positiveClass(p.version))
 	key := (versionKey{p.version.Model, p.version.Version})
 	if s.records != nil {
-		s.records[key] = append(s.records[key], labeled{prediction: p, record: f.GetRecord(), class: hashClass(f.Label), labelTime: f.Time, loss: loss})
+		s.records[key] = append(s.records[key], record)
 	}
 	return true
 }
@@ -130,10 +131,12 @@ func (p prediction) loss(f *weirv1.RequestFeedback) (loss float64, problem strin
 	return loss, ""
 }
 
-func addLoss(t *weirv1.VersionTotals, loss float64) {
+// addRecord adds a labeled record to totals whose calibration describes the class positive.
+func addRecord(t *weirv1.VersionTotals, r labeled, positive string) {
 	t.Records++
-	t.Absolute += loss
-	t.Squared += loss * loss
+	t.Absolute += r.loss
+	t.Squared += r.loss * r.loss
+	addProbability(t, r, positive)
 }
 
 // totalsOf returns the totals of a version, adding them if necessary. Only the highest version numbers are kept.
@@ -171,8 +174,8 @@ func (j *join) summary(now time.Time) (*weirv1.LiveFeedback, map[versionKey][]la
 	for _, v := range t.Versions {
 		records := s.records[versionKey{v.Model, v.Version}]
 		version := &weirv1.LiveVersion{
-			Model: v.Model, Version: v.Version, Total: metricsOf(v), History: historyOf(records, historyPeriod(first, now)),
-			Recent: metricsOfRecords(selectRecords(records, func(r labeled) bool { return age(r.labelTime, now) < recentTime })),
+			Model: v.Model, Version: v.Version, Total: metricsOf(v), History: historyOf(records, historyPeriod(first, now), v.PositiveClass),
+			Recent: metricsOfRecords(selectRecords(records, func(r labeled) bool { return age(r.labelTime, now) < recentTime }), v.PositiveClass),
 		}
 		addClassMetrics(version.Total, records)
 		version.Values = make(map[string]*weirv1.RecordMean)
@@ -193,6 +196,7 @@ func metricsOf(t *weirv1.VersionTotals) *weirv1.LiveMetrics {
 	default:
 		m.Mae, m.Rmse = new(t.Absolute/n), new(math.Sqrt(t.Squared/n))
 	}
+	addProbabilityMetrics(m, t)
 	return m
 }
 

@@ -99,7 +99,8 @@ func (j *join) add(events *weirv1.TrialNews) {
 func (j *join) describe(group *weirv1.VersionPredictions) *weirv1.VersionPredictions {
 	key := versionKey{group.Model, group.Version}
 	known := j.versions[key]
-	if known != nil && known.Classifier == group.Classifier && slices.Equal(known.Classes, group.Classes) && len(known.ClassNames) >= len(group.ClassNames) {
+	if known != nil && known.Classifier == group.Classifier && slices.Equal(known.Classes, group.Classes) && len(known.ClassNames) >= len(group.ClassNames) &&
+		(known.FirstIsPositive || !group.FirstIsPositive) {
 		return known
 	}
 	if len(j.versions) >= maxVersions {
@@ -107,6 +108,7 @@ func (j *join) describe(group *weirv1.VersionPredictions) *weirv1.VersionPredict
 	}
 	j.versions[key] = &weirv1.VersionPredictions{
 		Model: group.Model, Version: group.Version, Classifier: group.Classifier, Classes: group.Classes, ClassNames: group.ClassNames,
+		FirstIsPositive: group.FirstIsPositive,
 	}
 	return j.versions[key]
 }
@@ -135,7 +137,7 @@ func (j *join) requestOf(id, micros uint64) *request {
 func (j *join) addPrediction(r *request, p prediction) {
 	for _, known := range r.served {
 		if known.version.Model == p.version.Model && known.version.Version == p.version.Version {
-			known.Ambiguous = known.Ambiguous || known.Records != p.Records || !slices.Equal(known.Values, p.Values)
+			known.Ambiguous = known.Ambiguous || known.Records != p.Records || !slices.Equal(known.Values, p.Values) || scoresDiffer(known.Scores, p.Scores)
 			return
 		}
 	}
@@ -207,13 +209,23 @@ func (j *join) expire(now time.Time) {
 		if len(r.served) > 0 {
 			return age(r.served[0].Time, now) > 2*feedbackWindow
 		}
-		for f := range r.allOutcomes {
-			if age(f.Time, now) <= orphanTime {
-				return false
-			}
-		}
-		return true
+		return r.isOrphanFor(orphanTime, now)
 	})
+	j.sampleMore()
+}
+
+// isOrphanFor reports whether all feedback of a request without a prediction is older than limit.
+func (r *request) isOrphanFor(limit time.Duration, now time.Time) bool {
+	for f := range r.allOutcomes {
+		if age(f.Time, now) <= limit {
+			return false
+		}
+	}
+	return true
+}
+
+// sampleMore doubles the share of the IDs that are kept, if memory allows.
+func (j *join) sampleMore() {
 	if j.every > 1 && j.bytes < j.maxBytes/8 {
 		j.every /= 2
 	}
@@ -234,7 +246,8 @@ func (j *join) closeIf(now time.Time, selected func(id uint64, r *request) bool)
 	})
 }
 
-func (j *join) state(segments map[string]uint64, _ time.Time) proto.Message {
+// sums returns the state of the join in its stored form.
+func (j *join) sums() *weirv1.LiveSums {
 	open := new(weirv1.TrialNews)
 	groups := make(map[versionKey]*weirv1.VersionPredictions)
 	for _, r := range j.requests {
@@ -247,11 +260,12 @@ func (j *join) state(segments map[string]uint64, _ time.Time) proto.Message {
 			if len(p.version.ClassNames) > 0 { // Processes of earlier releases send none.
 				groups[key].ClassNames = p.version.ClassNames
 			}
+			groups[key].FirstIsPositive = groups[key].FirstIsPositive || p.version.FirstIsPositive
 			groups[key].Requests = append(groups[key].Requests, p.RequestPredictions)
 		}
 		open.Outcomes = slices.AppendSeq(open.Outcomes, r.allOutcomes)
 	}
-	return &weirv1.LiveSums{Created: j.created, Segments: segments, Every: j.every, Open: open, Closed: j.closed}
+	return &weirv1.LiveSums{Created: j.created, Every: j.every, Open: open, Closed: j.closed}
 }
 
 type versionKey struct {
@@ -259,15 +273,11 @@ type versionKey struct {
 	version uint64
 }
 
-func (j *join) restore(content []byte) (segments map[string]uint64, err error) {
-	sums := new(weirv1.LiveSums)
-	if err := decompress(content, sums); err != nil || sums.Created != j.created {
-		return nil, err
-	}
-	j.every = max(sums.Every, 1)
+// load restores the result of sums into an empty join.
+func (j *join) load(sums *weirv1.LiveSums) {
+	j.every = max(sums.GetEvery(), 1)
 	proto.Merge(j.closed, sums.GetClosed())
-	if sums.Open != nil {
+	if sums.GetOpen() != nil {
 		j.add(sums.Open)
 	}
-	return sums.Segments, nil
 }

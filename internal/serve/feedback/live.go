@@ -10,6 +10,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/serve/traffic"
 )
 
@@ -23,7 +24,7 @@ type liveState struct {
 
 	mu sync.Mutex // guards the fields below; held during blob store calls
 	segmentReader
-	join    *join
+	live    *liveSums
 	summary *weirv1.LiveFeedback
 	records map[versionKey][]labeled
 }
@@ -31,7 +32,7 @@ type liveState struct {
 // Live returns the live accuracy of a deployment's versions, or nil if it has received no feedback. created is when the
 // deployment was created. The caller must not modify the result.
 func (b *Board) Live(ctx context.Context, deployment string, created, now time.Time) (*weirv1.LiveFeedback, error) {
-	return b.readLive(ctx, deployment, created, now, false)
+	return b.liveStateOf(deployment, created).summarize(ctx, b.store, now, false)
 }
 
 // Compare compares a deployment's current version with the candidate of its rollout, by the feedback that Live has read.
@@ -42,6 +43,22 @@ func (b *Board) Compare(deployment string, created time.Time, current *weirv1.Se
 	defer s.mu.Unlock()
 	recordsOf := func(v *weirv1.ServedVersion) []labeled { return s.records[versionKey{v.GetModel(), v.GetVersion()}] }
 	return compareVersions(recordsOf(current), recordsOf(rollout.GetVersion()), rollout)
+}
+
+// Labeled returns the sums of the labeled requests in the current stage of a canary. Only labels that arrive within window
+// count, and only requests whose window has closed. It must be called regularly from the start of the stage (J18).
+func (b *Board) Labeled(ctx context.Context, d *weirv1.Deployment, window time.Duration, now time.Time) (*traffic.Labeled, error) {
+	s := b.liveStateOf(d.Name, d.CreatedAt.AsTime())
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	key := &weirv1.StageKey{
+		Since: uint64(d.Trial.ShareAt.AsTime().UnixMicro()), Window: uint64(window.Microseconds()),
+		CurrentModel: d.Model, CurrentVersion: d.Version, CandidateModel: d.Trial.Version.Model, CandidateVersion: d.Trial.Version.Version,
+	}
+	if err := s.refresh(ctx, b.store, now, key); err != nil {
+		return nil, err
+	}
+	return s.live.stage.labeled(), nil
 }
 
 // Compact replaces the segments of deployments with their aggregates. This bounds the stored data of deployments that are
@@ -60,7 +77,7 @@ func (b *Board) Compact(ctx context.Context, created map[string]time.Time, now t
 	var errs []error
 	for name, at := range created {
 		if numSegments[deploymentPrefix(name)] > 1 && ctx.Err() == nil {
-			_, err := b.readLive(ctx, name, at, now, true)
+			_, err := b.liveStateOf(name, at).summarize(ctx, b.store, now, true)
 			errs = append(errs, err)
 		}
 	}
@@ -71,8 +88,7 @@ func deploymentPrefix(name string) string {
 	return rolloutPrefix(traffic.RolloutHash(DeploymentID(name)))
 }
 
-func (b *Board) readLive(ctx context.Context, name string, created, now time.Time, compact bool) (*weirv1.LiveFeedback, error) {
-	s := b.liveStateOf(name, created)
+func (s *liveState) summarize(ctx context.Context, store blob.Store, now time.Time, compact bool) (*weirv1.LiveFeedback, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !compact && s.isFresh(now) {
@@ -81,16 +97,28 @@ func (b *Board) readLive(ctx context.Context, name string, created, now time.Tim
 	if compact {
 		s.lastCheckpoint = now.Add(-checkpointInterval)
 	}
-	err := s.read(ctx, b.store, deploymentPrefix(name), now, func() aggregates {
-		s.join = newJoin(created)
-		return s.join
+	if err := s.refresh(ctx, store, now, nil); err != nil {
+		return nil, err
+	}
+	return s.summary, nil
+}
+
+// refresh reads the new segments. If key is not nil, they also count for that stage of a canary. The caller holds mu.
+func (s *liveState) refresh(ctx context.Context, store blob.Store, now time.Time, key *weirv1.StageKey) error {
+	if s.live != nil {
+		s.live.watch(key, now)
+	}
+	err := s.read(ctx, store, deploymentPrefix(s.name), now, func() aggregates {
+		s.live = &liveSums{join: newJoin(s.created)}
+		s.live.watch(key, now)
+		return s.live
 	})
 	if err != nil {
-		return nil, fmt.Errorf("feedback of deployment %s: %w", name, err)
+		return fmt.Errorf("feedback of deployment %s: %w", s.name, err)
 	}
-	s.join.expire(now)
-	s.summary, s.records = s.join.summary(now)
-	return s.summary, nil
+	s.live.expire(now)
+	s.summary, s.records = s.live.join.summary(now)
+	return nil
 }
 
 // liveStateOf returns the cached state of a deployment, and evicts the least recently used one if necessary.

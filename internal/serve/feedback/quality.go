@@ -65,12 +65,12 @@ func share(part, whole uint64) *float64 {
 	return new(float64(part) / float64(whole))
 }
 
-// metricsOfRecords returns all metrics of some records of one version.
-func metricsOfRecords(records []labeled) *weirv1.LiveMetrics {
+// metricsOfRecords returns all metrics of some records of one version. Their calibration describes the class positive.
+func metricsOfRecords(records []labeled, positive string) *weirv1.LiveMetrics {
 	var t weirv1.VersionTotals
 	for _, r := range records {
 		t.Classifier = r.version.Classifier
-		addLoss(&t, r.loss)
+		addRecord(&t, r, positive)
 	}
 	m := metricsOf(&t)
 	addClassMetrics(m, records)
@@ -89,14 +89,14 @@ func historyPeriod(first uint64, now time.Time) time.Duration {
 }
 
 // historyOf returns the metrics of a version's records by the period of their prediction, oldest first.
-func historyOf(records []labeled, period time.Duration) (history []*weirv1.LivePeriod) {
+func historyOf(records []labeled, period time.Duration, positive string) (history []*weirv1.LivePeriod) {
 	byStart := make(map[int64][]labeled)
 	for _, r := range records {
 		start := time.UnixMicro(int64(r.Time)).Truncate(period).Unix()
 		byStart[start] = append(byStart[start], r)
 	}
 	for _, start := range slices.Sorted(maps.Keys(byStart)) {
-		history = append(history, &weirv1.LivePeriod{Start: uint64(start), Metrics: metricsOfRecords(byStart[start])})
+		history = append(history, &weirv1.LivePeriod{Start: uint64(start), Metrics: metricsOfRecords(byStart[start], positive)})
 	}
 	return history
 }
@@ -127,7 +127,8 @@ func compareVersions(current, candidate []labeled, rollout *weirv1.Trial) *weirv
 	if len(current) == 0 || len(candidate) == 0 || current[0].version.Classifier != candidate[0].version.Classifier {
 		return nil
 	}
-	c := &weirv1.LiveComparison{Paired: rollout.GetShadow(), Current: metricsOfRecords(current), Candidate: metricsOfRecords(candidate)}
+	positive := positiveClass(candidate[0].version)
+	c := &weirv1.LiveComparison{Paired: rollout.GetShadow(), Current: metricsOfRecords(current, positive), Candidate: metricsOfRecords(candidate, positive)}
 	c.Metric, c.Difference = "mae", c.Candidate.GetMae()-c.Current.GetMae()
 	// The prior adds one hypothetical error in each direction. Without it, versions that have never differed would get an
 	// interval of zero width.

@@ -43,6 +43,8 @@ type Served struct {
 	Classes []string
 	// Scores has each record's probability of the second class, if there are two.
 	Scores []float32
+	// FirstIsPositive is set if calibration describes the first of those classes.
+	FirstIsPositive bool
 }
 
 // Recorder stores the predictions of a serving process, so that the leader can match feedback with them (J12). Its
@@ -96,6 +98,7 @@ func (r *Recorder) groupOf(s *Served) *weirv1.VersionPredictions {
 		}
 	}
 	group := &weirv1.VersionPredictions{Model: s.Version.GetModel(), Version: s.Version.GetVersion(), Classifier: len(s.Labels) > 0}
+	group.FirstIsPositive = s.FirstIsPositive
 	if len(s.Classes) <= maxListedClasses {
 		for _, class := range s.Classes {
 			group.Classes = append(group.Classes, hashClass(class))

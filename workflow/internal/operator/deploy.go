@@ -125,7 +125,7 @@ var _ = register(Operator{
 		Setting{Name: "isolated", Since: edition.Rollouts, Early: true, Type: Type{Kind: Boolean}, Doc: "Run the deployment in dedicated processes. By default, models share processes unless the step sets 'resources'."},
 		Setting{Name: "memory", Since: edition.Rollouts, Early: true, Type: Type{Kind: Size, Range: AtLeast(16 << 20)}, Doc: "Memory for each process, such as 2GiB. Setting it gives the deployment dedicated processes. Default: as much as its models need."},
 		Setting{Name: "traffic", Since: edition.Rollouts, Type: Type{Kind: Number, Range: openInterval(0, 1)}, Doc: "Fraction of the requests to send to the candidate until it is promoted or rolled back manually."},
-		Setting{Name: "canary", Since: edition.Rollouts, Optional: true, Type: canaryType, Doc: "Canary rollout: send the candidate an increasing fraction of the requests, and roll back automatically if it fails or is slow. Write 'canary: {}' for the default stages. Prediction quality is checked only if 'metric' is set."},
+		Setting{Name: "canary", Since: edition.Rollouts, Optional: true, Type: canaryType, Doc: "Canary rollout: send the candidate an increasing fraction of the requests, and roll back automatically if it fails or is slow. Write 'canary: {}' for the default stages. Prediction quality is checked only if 'metric', 'calibration' or 'log_loss' is set."},
 		Setting{Name: "test", Since: edition.Rollouts, Optional: true, Type: testType, Doc: "A/B test: compare the candidate with the current version by feedback, the outcomes (such as clicks) that clients report for their predictions."},
 		Setting{Name: "shadow", Since: edition.Rollouts, Type: Type{Kind: Share, Range: Between(0, 1)}, Doc: "Shadow rollout: mirror all requests, or this fraction of them, to the candidate. Its predictions are compared with those of the current version and are not returned to clients."},
 		Setting{Name: "by", Since: edition.Rollouts, Type: Type{Kind: Text}, Doc: "Input to use as the routing key, such as user. Requests with the same key go to the same version. The Weir-Key request header takes precedence. Without a key, each request is routed independently."},
@@ -139,7 +139,7 @@ var _ = register(Operator{
 		Setting{Name: "follow", Since: edition.Rollouts, Early: true, Type: Type{Kind: Boolean}, Doc: "Redeploy with the same settings whenever the alias that 'model' references moves to another version. With digits@latest, every new version is deployed. If 'canary' is set, each new version goes through a canary rollout."},
 		Setting{Name: "await_decision", Since: edition.Rollouts, Type: Type{Kind: Boolean}, Doc: "Keep the step running until the candidate is promoted, and fail the step if the candidate is rolled back. By default, the step finishes when the rollout starts."},
 		Setting{Name: "below_baseline", Since: edition.LearnedRecords, Type: Type{Kind: Boolean}, Doc: "Allow a version that the evaluate steps of this run have found to be no better than a constant prediction. By default the step fails instead of replacing the current version with it."},
-		Setting{Name: "change_inputs", Since: edition.Rollouts, Type: Type{Kind: Boolean}, Doc: "Allow a version whose inputs or classes differ from those of the current version. By default the step fails in that case, because existing clients would get wrong predictions."},
+		Setting{Name: "change_inputs", Since: edition.Rollouts, Type: Type{Kind: Boolean}, Doc: "Allow a version with new or changed inputs, or with other classes. By default the step fails in that case, because existing clients would get wrong predictions. Dropping an input does not need it."},
 	),
 	Outputs: []Output{
 		{Name: "name", Kind: Text, Doc: "Name of the deployment."},
@@ -159,10 +159,10 @@ func rolloutTypes(c traffic.Canary, t traffic.Test) (canary, test Type) {
 		Name: "goal", Type: OneOf(traffic.GoalHigher, traffic.GoalLower),
 		Doc: "Whether higher or lower values of the metric are better. Default: " + traffic.GoalHigher + ".",
 	}
-	window := func(defaultValue traffic.Milliseconds) Setting {
+	window := func(defaultValue traffic.Milliseconds, labels string) Setting {
 		return Setting{
 			Name: "window", Type: Type{Kind: Duration, Range: AtLeast(1)},
-			Doc: "Attribution window: how long feedback for a routing key is counted after the first prediction for that key. " +
+			Doc: "Attribution window: how long feedback for a routing key is counted after the first prediction for that key" + labels + ". " +
 				"Default: " + shortDuration(defaultValue) + ".",
 		}
 	}
@@ -177,13 +177,23 @@ func rolloutTypes(c traffic.Canary, t traffic.Test) (canary, test Type) {
 		metric("Feedback metric, such as clicked, whose mean must not regress. Default: none."),
 		goal,
 		Setting{Name: "worse", Alias: "max_regression", Type: Type{Kind: Number, Range: AtLeast(0)}, Doc: "Maximum amount by which the candidate's mean of the metric can be worse than that of the current version. Default: 0."},
-		window(c.Window),
+		Setting{
+			Name: "calibration", Since: edition.CalibrationLimits, Type: Type{Kind: Number, Range: openInterval(0, 1)},
+			Doc: "Maximum distance from 1 of the candidate's calibration, which is its mean probability divided by the observed rate: 0.1 allows " +
+				"0.9 to 1.1. It needs two classes, and true labels of both as feedback. Default: no limit.",
+		},
+		Setting{
+			Name: "log_loss", Since: edition.CalibrationLimits, Type: Type{Kind: Number, Range: greaterThan(0)},
+			Doc: "Maximum amount by which the candidate's log loss can exceed that of the current version. It needs the same feedback as " +
+				"'calibration'. Default: no limit.",
+		},
+		window(c.Window, ", and a true label after its request"),
 	)
 	test = ObjectOf(
 		metric("Feedback metric to compare, such as clicked. Default: feedback that is sent without a metric name."),
 		goal,
 		Setting{Name: "share", Type: Type{Kind: Number, Range: openInterval(0, 1)}, Doc: fmt.Sprintf("Fraction of the routing keys that are routed to the candidate. Default: %g, which reaches a result fastest.", t.Share)},
-		window(t.Window),
+		window(t.Window, ""),
 		Setting{Name: "otherwise", Type: Type{Kind: Number}, Doc: "Value of the metric for a routing key that receives no feedback. Default: 0."},
 		Setting{Name: "margin", Type: Type{Kind: Number, Range: AtLeast(0)}, Doc: "Equivalence margin: the largest difference at which the versions count as equal. Default: 0, which disables the equivalence test."},
 		Setting{Name: "confidence", Type: Type{Kind: Number, Range: Between(0.5, 0.9999)}, Doc: fmt.Sprintf("Confidence level required for a verdict. Default: %g.", t.Confidence)},

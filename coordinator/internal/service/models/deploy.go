@@ -128,6 +128,9 @@ func (c *call) compileDeployments(ctx context.Context, settings []string) (deplo
 			if err == nil && len(check.Config.Labels) > 0 {
 				err = m.CheckFeature("labels", rules.Labels, edition.FeedbackLabels)
 			}
+			if err == nil && check.Config.Canary != nil && check.Config.Canary.NeedsLabels() {
+				err = m.CheckFeature("a canary with calibration or log_loss", rules.Chains, edition.CalibrationLimits)
+			}
 			check.Config.HoldOnSpike = followed[i].holds
 			if err == nil && followed[i].holds {
 				check.Config.AcceptedSegment, err = stateview.AcceptSpikes(m, followed[i].training)

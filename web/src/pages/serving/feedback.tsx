@@ -8,6 +8,8 @@ type Version = Schemas['LiveVersion']
 const metrics = [
   { key: 'accuracy', title: 'Accuracy', format: formatPercent },
   { key: 'auc', title: 'AUC', format: formatNumber },
+  { key: 'log_loss', title: 'Log loss', format: formatNumber },
+  { key: 'calibration', title: 'Calibration', format: formatNumber },
   { key: 'mae', title: 'MAE', format: formatNumber },
   { key: 'rmse', title: 'RMSE', format: formatNumber },
 ] as const

@@ -18,6 +18,8 @@ interface Metric {
 const metricsFor = (classes: string[]): Metric[] => [
   { title: 'Accuracy', isShare: true, of: (m) => m?.accuracy },
   { title: 'AUC', of: (m) => m?.auc },
+  { title: 'Log loss', of: (m) => m?.log_loss },
+  { title: 'Calibration', of: (m) => m?.calibration },
   { title: 'MAE', of: (m) => m?.mae },
   { title: 'RMSE', of: (m) => m?.rmse },
   ...classes.flatMap((name): Metric[] => [

@@ -48,7 +48,7 @@ version. If some gateways take longer than 10 seconds to switch, the command lis
 warning and returns.
 
 To evaluate the new version (the candidate) alongside the current one, start a rollout:
-  --canary         increase its traffic in steps; roll back on errors or high latency
+  --canary         increase its traffic in steps; roll back on errors, latency or quality
   --traffic 0.1    send it 10% of the requests until you promote it or roll back
   --test           run an A/B test on the outcomes that clients report (feedback)
   --shadow         mirror requests to it and discard its responses

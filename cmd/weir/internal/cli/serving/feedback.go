@@ -1,6 +1,7 @@
 package serving
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"maps"
@@ -74,6 +75,9 @@ func metricRows(first, second *weirv1.LiveMetrics) (rows []metricRow) {
 	}
 	add("accuracy", first.Records, formatPercent, first.Accuracy, second.Accuracy)
 	add("AUC", first.Records, formatError, first.Auc, second.Auc)
+	add("log loss", first.Records, formatError, first.LogLoss, second.LogLoss)
+	add("calibration of "+output.OneLine(cmp.Or(first.GetPositiveClass(), second.GetPositiveClass())), first.Records, formatError,
+		first.Calibration, second.Calibration)
 	add("MAE", first.Records, formatError, first.Mae, second.Mae)
 	add("RMSE", first.Records, formatError, first.Rmse, second.Rmse)
 	for _, class := range first.Classes {
