@@ -44,9 +44,12 @@ func runCompare(ctx context.Context, step Step, config workflow.CompareConfig) (
 	if step.scoresPopulation() {
 		outputs["weight"] = cmp.Or(config.Data.Schema.Weight, "1")
 	}
+	isCalibrated := candidate.checkCalibration(step, config.Calibration, outputs)
 	if config.Against == nil {
-		outputs["better"] = true
-		step.Notes.Notef("there is no baseline model to compare with, so this model counts as better")
+		outputs["better"] = isCalibrated
+		if isCalibrated {
+			step.Notes.Notef("there is no baseline model to compare with, so this model counts as better")
+		}
 		return outputs, nil
 	}
 	if config.Against.IsImported() {
@@ -69,7 +72,7 @@ func runCompare(ctx context.Context, step Step, config workflow.CompareConfig) (
 		return nil, Permanent(err)
 	}
 	outputs["difference"], outputs["low"], outputs["high"] = result.Difference, result.Low, result.High
-	outputs["better"] = isBetter(result, config.AtLeast, config.Tolerance) && !fair.favorsModel
+	outputs["better"] = isBetter(result, config.AtLeast, config.Tolerance) && !fair.favorsModel && isCalibrated
 	return outputs, nil
 }
 
@@ -92,6 +95,8 @@ type scoredModel struct {
 	samples  []evaluation.Sample
 	positive string
 	unscored int // records without the label
+	// scorer is set if the model's calibration is limited.
+	scorer *Scorer
 }
 
 // scoreForComparison evaluates a model. If config names no metric, it sets config.Metric to the model's main metric. The
@@ -110,6 +115,11 @@ func scoreForComparison(
 	v := &scoredModel{model: s.Model, evaluation: s.Model.NewEvaluation(), data: data, unscored: s.unlabeled}
 	config.Metric = cmp.Or(config.Metric, s.Model.MainMetric())
 	v.labels = canonicalLabels(s.Table, data.Schema)
+	if candidate == nil && config.Calibration > 0 {
+		if err := v.measureCalibration(s); err != nil {
+			return nil, err
+		}
+	}
 	if m, err := evaluation.ParseMetric(config.Metric); err == nil && (m.Kind != evaluation.GroupAUC || data.Schema.IsNumber()) {
 		return v, v.scoreSamples(ctx, s, data, m, candidate)
 	}

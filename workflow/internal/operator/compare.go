@@ -25,6 +25,8 @@ type CompareConfig struct {
 	// AtLeast is the minimum improvement, and Tolerance the non-inferiority margin. At most one of them is set.
 	AtLeast   float64 `json:"at_least,omitempty"`
 	Tolerance float64 `json:"tolerance,omitempty"`
+	// Calibration is how far the new model's calibration may be from 1; 0 for no limit.
+	Calibration float64 `json:"calibration,omitempty"`
 	// Weight is the weight of each record, if Data is a table.
 	Weight string `json:"weight,omitempty"`
 	// Header and Read apply if Data is a table.
@@ -48,6 +50,11 @@ var _ = register(Operator{
 		Setting{Name: "confidence", Default: 0.95, Type: Type{Kind: Number, Range: Between(0.5, 0.9999)}, Doc: "Confidence level of the interval that the outputs 'low' and 'high' report."},
 		Setting{Name: "at_least", Type: Type{Kind: Number, Range: AtLeast(0)}, Doc: "Minimum improvement that the confidence interval must show, in the units of the metric. Default: any statistically significant improvement."},
 		Setting{Name: "tolerance", Type: Type{Kind: Number, Range: greaterThan(0)}, Doc: "Non-inferiority margin: also accept the new model if the confidence interval shows that it is worse by no more than this. Use it for models that are retrained daily."},
+		Setting{
+			Name: "calibration", Since: edition.CalibrationLimits, Type: Type{Kind: Number, Range: openInterval(0, 1)},
+			Doc: "For two classes: maximum distance from 1 of the new model's calibration, as evaluate reports it. 0.1 allows 0.9 to 1.1. " +
+				"A model outside the limit is not better, even if there is no baseline. Default: no limit.",
+		},
 		Setting{Name: "label", Since: edition.SeveralLabels, Type: Type{Kind: Text}, Doc: "For a model with several labels: the label by which the models are compared. Default: the first."},
 		Setting{Name: "weight", Since: edition.PopulationScores, Type: Type{Kind: Text}, Doc: "Column or formula that gives the weight of each record for both models, if the data is a table. Default: 1."},
 		scoredHeaderSetting,
@@ -61,6 +68,7 @@ var _ = register(Operator{
 		{Name: "high", Kind: Number, Doc: "Upper bound of the confidence interval of the improvement."},
 		{Name: "score", Kind: Number, Doc: "Value of the metric for the new model."},
 		{Name: "score_against", Kind: Number, Doc: "Value of the metric for the baseline."},
+		{Name: "calibration", Kind: Number, Doc: "Calibration of the new model, if the setting 'calibration' limits it."},
 		{Name: "metric", Kind: Text, Doc: "Name of the metric."},
 		{Name: "weight", Kind: Text, Doc: "Column or formula by which the records were weighted for both models, or 1."},
 		{Name: "records", Kind: Integer, Doc: "Number of records that were scored."},

@@ -33,7 +33,7 @@ function Verdict({ step }: { step: Step }) {
   const outputs = outputsOf(step) as Comparison & { notes?: string[] }
   const settings = (step.config ?? {}) as CompareSettings
   const { better, metric = '', score, score_against: against, difference, low, high, records = 0 } = outputs
-  const isOnlyAboutBaseline = difference === undefined && outputs.notes?.length === 1 // The verdict already says that there is none.
+  const isOnlyAboutBaseline = better && difference === undefined && outputs.notes?.length === 1 // The verdict already says that there is none.
   const signed = (value: number) => formatDifference(value, score ?? 0)
   return (
     <section className="run-verdict" aria-label={`Verdict of ${step.name}`}>

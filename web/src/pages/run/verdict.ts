@@ -12,6 +12,8 @@ export interface Comparison {
   difference?: number
   low?: number
   high?: number
+  /** Set if the step limits it, unless no record has the positive class. */
+  calibration?: number
 }
 
 export interface CompareSettings {
@@ -19,13 +21,18 @@ export interface CompareSettings {
   confidence?: number
   tolerance?: number
   at_least?: number
+  calibration?: number
 }
 
 export const baselineName = ({ against }: CompareSettings) =>
   against?.name && against.version ? `${against.name}@${against.version}` : 'the baseline'
 
 /** describeVerdict says why a comparison passed or not. The output "better" is also true for a worse model within the tolerance. */
-export function describeVerdict({ better, low, high }: Comparison, settings: CompareSettings): string {
+export function describeVerdict({ better, low, high, calibration }: Comparison, settings: CompareSettings): string {
+  const limit = settings.calibration
+  if (limit && calibration === undefined) return 'its calibration is undefined'
+  if (limit && calibration !== undefined && Math.abs(calibration - 1) > limit)
+    return `its calibration of ${formatNumber(calibration)} is outside the limit of ${formatNumber(1 - limit)} to ${formatNumber(1 + limit)}`
   if (low === undefined || high === undefined) return 'there is no earlier model to beat'
   const { tolerance = 0, at_least: atLeast = 0 } = settings
   const found = `${low > 0 ? 'better than' : high < 0 ? 'worse than' : 'not significantly different from'} ${baselineName(settings)}`
