@@ -16,6 +16,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/secrets"
 	"github.com/weir-ml/weir/coordinator/internal/stepcache"
 	"github.com/weir-ml/weir/coordinator/internal/taskscope"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/rules"
@@ -66,7 +67,9 @@ func (s *taskService) Join(stream weirv1.TaskService_JoinServer) error {
 		defer unregisterProbes()
 	}
 	if hello.Frames && !hello.Layouts {
-		defer c.NoteOutdatedServer(c.taskID)()
+		defer c.NoteOutdatedServer(c.taskID, edition.ImportedModels)()
+	} else if hello.Frames && !hello.DroppedInputs {
+		defer c.NoteOutdatedServer(c.taskID, edition.DroppedInputs)()
 	}
 	if err := c.recordJoin(ctx, hello); err != nil {
 		return err

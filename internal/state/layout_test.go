@@ -35,3 +35,17 @@ func TestLayoutsAvoidNodesOfEarlierReleases(t *testing.T) {
 		}
 	}
 }
+
+func TestDroppedInputsAvoidNodesOfEarlierReleases(t *testing.T) {
+	for nodeEdition, want := range map[uint32]int{8: 0, 9: 1} {
+		l, joined := newLog(), gatewayJoined("n1")
+		joined.GetNodeJoined().Edition = nodeEdition
+		l.mustApply(t, joined)
+		layout := &weirv1.Layout{Inputs: []string{"b", "a"}, Dropped: []*weirv1.DroppedInput{{Name: "b"}}}
+		l.mustApply(t, deployEntry("", &weirv1.Deploying{Config: config("a", `, "isolated": true`), Layout: layout}))
+		l.place(t)
+		if got := stateview.Desired(l.Machine); len(got) != want {
+			t.Errorf("a node of edition %d got %v", nodeEdition, got)
+		}
+	}
+}

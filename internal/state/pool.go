@@ -138,6 +138,9 @@ func (m *Machine) editionOf(d *weirv1.Deployment) edition.Edition {
 		return edition.SharedServing
 	}
 	e := edition.Edition(m.run(cmp.Or(d.Next.GetRunId(), d.RunId)).GetEdition())
+	if len(d.Layout.GetDropped())+len(d.Next.GetVersion().GetLayout().GetDropped())+len(d.Trial.GetVersion().GetLayout().GetDropped()) > 0 {
+		return max(e, edition.DroppedInputs)
+	}
 	if d.UserCode {
 		return max(e, edition.DeploymentIsolation)
 	}

@@ -30,6 +30,9 @@ func InheritLayout(current, next *model.Signature, inherited *weirv1.Layout, has
 	if err != nil {
 		return nil, err
 	}
+	if layout, err = dropInputs(layout, current, next); err != nil {
+		return nil, err
+	}
 	after, err := Arrange(next, layout)
 	if err != nil {
 		return nil, err
@@ -61,7 +64,7 @@ func InheritLayout(current, next *model.Signature, inherited *weirv1.Layout, has
 	case proto.Equal(own, layout):
 		return nil, nil
 	case proto.Size(layout) > maxLayoutBytes:
-		return nil, fmt.Errorf("the order of the inputs or classes differs, and their names exceed %d KiB", maxLayoutBytes>>10)
+		return nil, fmt.Errorf("the inputs or the order of the classes differ, and their names exceed %d KiB", maxLayoutBytes>>10)
 	}
 	return layout, nil
 }
@@ -103,8 +106,9 @@ func valueKind(p model.Port) model.Kind {
 	return p.Kind
 }
 
-// Arrange returns a copy of s with its inputs and classes in the order of a layout.
+// Arrange returns a copy of s with its inputs and classes in the order of a layout, including the inputs that it has dropped.
 func Arrange(s *model.Signature, layout *weirv1.Layout) (*model.Signature, error) {
+	s = withDropped(s, layout)
 	inputs, err := positions("input", layout.Inputs, layoutOf(s).Inputs)
 	if err != nil {
 		return nil, err
@@ -167,8 +171,12 @@ func (m *Model) WithLayout(layout *weirv1.Layout) (*Model, error) {
 	}
 	arranged := *m
 	arranged.public, arranged.packed, arranged.sole, arranged.groups = public, nil, nil, make(map[string]*group)
-	for _, p := range public.Inputs {
+	for _, p := range m.signature.Inputs {
 		arranged.groups[p.Name] = m.groups[p.Name]
+	}
+	arranged.dropped = make(map[string]bool)
+	for _, d := range layout.Dropped {
+		arranged.dropped[d.Name] = true
 	}
 	arranged.addGroups()
 	if !slices.Equal(public.Classes, m.signature.Classes) {
@@ -194,8 +202,10 @@ func (q *Query) replaceSplit() {
 			inputs = append(inputs, t)
 		}
 		for _, part := range t.split {
-			part.count, part.shape = t.count, []int64{int64(t.count)}
-			inputs = append(inputs, part)
+			if part != nil {
+				part.count, part.shape = t.count, []int64{int64(t.count)}
+				inputs = append(inputs, part)
+			}
 		}
 	}
 	q.inputs = inputs

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 
+	"google.golang.org/protobuf/proto"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/model"
 )
@@ -101,7 +103,7 @@ func TestNativeModelServesTheClientsOfAnImportedOne(t *testing.T) {
 func TestInheritLayoutRefusals(t *testing.T) {
 	current := houseModel(t, "city").signature
 	for want, change := range map[string]func(s *model.Signature){
-		`input "area" was removed`:                      func(s *model.Signature) { s.Inputs[1].Name = "size" },
+		`input "size" was added`:                        func(s *model.Signature) { s.Inputs[1].Name = "size" },
 		`input "floor" was added`:                       func(s *model.Signature) { s.Inputs = append(s.Inputs, model.Port{Name: "floor"}) },
 		`class "no" was removed`:                        func(s *model.Signature) { s.Classes[1] = "0" },
 		`input "city" changed from category to number`:  func(s *model.Signature) { s.Inputs[0].Datatype = "FP64" },
@@ -121,7 +123,7 @@ func TestLayoutOutlivesVersions(t *testing.T) {
 	first := houseModel(t, "city").signature
 	inherited := layoutOf(first)
 	for next, want := range map[*model.Signature]*weirv1.Layout{importedHouses(): inherited, first: nil} {
-		if got, err := InheritLayout(importedHouses(), next, inherited, true); err != nil || got != want {
+		if got, err := InheritLayout(importedHouses(), next, inherited, true); err != nil || !proto.Equal(got, want) {
 			t.Errorf("got %v, %v, want %v", got, err, want)
 		}
 	}

@@ -15,8 +15,10 @@ import (
 // be served under several.
 type Model struct {
 	signature *model.Signature
-	// public is the signature that clients see. It differs from signature only in its order; see WithLayout.
-	public *model.Signature
+	// public is the signature that clients see. It differs from signature only in its order and by the inputs in
+	// dropped, which have no group; see WithLayout.
+	public  *model.Signature
+	dropped map[string]bool
 	// classOrder has the model's index of each public class. It is nil if the order is the same.
 	classOrder []int
 	// byName is set if values can be supplied only under the name of their input.

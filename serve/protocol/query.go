@@ -47,7 +47,8 @@ type inputTensor struct {
 	spans   []span // ranges of Query.stringData
 	raw     []byte // for an imported model
 	coding  string // codingJSON, codingBase64 or empty
-	// split has a tensor for each column of a split group. They receive the values in turn; numValues counts them.
+	// split has a tensor for each column of a split group, or nil for a dropped input. They receive the values in turn;
+	// numValues counts them.
 	split     []*inputTensor
 	numValues int
 }
@@ -81,6 +82,9 @@ func (q *Query) Reset() {
 func (q *Query) addInput(g *group) (*inputTensor, error) {
 	for i := range g.columns {
 		index := g.first + i
+		if q.model.dropped[g.columns[i].Name] {
+			continue
+		}
 		if g.isSplit {
 			index = q.model.groups[g.columns[i].Name].first
 		}
@@ -104,8 +108,11 @@ func (q *Query) addInput(g *group) (*inputTensor, error) {
 	t.raw = nil
 	t.coding, t.split, t.numValues = "", nil, 0
 	if g.isSplit {
-		for _, p := range g.columns {
-			t.split = append(t.split, &inputTensor{group: q.model.groups[p.Name]})
+		t.split = make([]*inputTensor, len(g.columns))
+		for i, p := range g.columns {
+			if !q.model.dropped[p.Name] {
+				t.split[i] = &inputTensor{group: q.model.groups[p.Name]}
+			}
 		}
 	}
 	return t, nil
@@ -150,7 +157,9 @@ func (q *Query) add(t *inputTensor, v *value) (err error) {
 	switch {
 	case t.split != nil:
 		t.numValues++
-		return q.add(t.split[(t.numValues-1)%t.width], v)
+		if part := t.split[(t.numValues-1)%t.width]; part != nil {
+			return q.add(part, v)
+		}
 	case t.isImported:
 		if port := &t.columns[0]; v.kind == kindString && len(port.Shape) == 0 && port.Datatype != model.DatatypeText {
 			v = v.asCell()

@@ -76,7 +76,7 @@ func (q *Query) checkUnused() error {
 // noteUnknownInput records an input that the model does not have. hasSeveral reports whether it has more values than a
 // single record would.
 func (q *Query) noteUnknownInput(name string, hasSeveral bool) {
-	if catalog := q.model.catalogInput; catalog != "" && q.options.misnamedItems == "" {
+	if catalog := q.model.catalogInput; catalog != "" && q.options.misnamedItems == "" && !q.model.dropped[name] {
 		if nearMiss(name, catalog) != "" {
 			q.options.misnamedItems = name
 		} else if hasSeveral && q.options.unusedList == "" {

@@ -205,7 +205,7 @@ func (q *Query) readMember(byName map[string]*inputTensor, name []byte) (err err
 }
 
 // addPositionalInputs returns buffers for all inputs: one for the numeric features, followed by one for each other
-// input.
+// input, which is nil if that input is dropped.
 func (q *Query) addPositionalInputs() (all []*inputTensor, err error) {
 	m := q.model
 	if m.byName {
@@ -219,6 +219,10 @@ func (q *Query) addPositionalInputs() (all []*inputTensor, err error) {
 		all = append(all, t)
 	}
 	for _, p := range m.public.Inputs[m.public.Numbers:] {
+		if m.dropped[p.Name] {
+			all = append(all, nil)
+			continue
+		}
 		t, err := q.addInput(m.groups[p.Name])
 		if err != nil {
 			return nil, err
@@ -230,7 +234,7 @@ func (q *Query) addPositionalInputs() (all []*inputTensor, err error) {
 
 // readRow reads a record whose values are positional.
 func (q *Query) readRow(inOrder []*inputTensor, row int) error {
-	r, n, want := &q.reader, 0, len(q.model.signature.Inputs)
+	r, n, want := &q.reader, 0, len(q.model.public.Inputs)
 	if want == 1 || len(inOrder) == 1 {
 		return q.readRecord(inOrder[0])
 	}
@@ -241,7 +245,7 @@ func (q *Query) readRow(inOrder []*inputTensor, row int) error {
 	err := r.list(func() error {
 		n++
 		switch {
-		case n > want:
+		case n > want, n > numbers && inOrder[len(inOrder)-want+n-1] == nil:
 			return r.skip()
 		case n > numbers:
 			return q.readRecord(inOrder[len(inOrder)-want+n-1])

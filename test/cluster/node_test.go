@@ -227,6 +227,7 @@ func (l *launcher) runTask(ctx context.Context, p *process, launch agent.Launch)
 	hello := &weirv1.TaskHello{TaskId: spec.TaskId, Pid: uint32(p.pid), CpuClass: kernel.ISA(), Numerics: kernel.Numerics, Copies: spec.Role != weirv1.Role_ROLE_SERVE}
 	hello.Frames = spec.Role == weirv1.Role_ROLE_SERVE && l.cluster.hasPools
 	hello.Layouts = hello.Frames
+	hello.DroppedInputs = hello.Frames
 	var listener net.Listener
 	if spec.Role != weirv1.Role_ROLE_WORKER || spec.Hosting != nil {
 		var err error

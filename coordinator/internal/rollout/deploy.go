@@ -14,6 +14,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/internal/routesync"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/runtime/imported"
 	"github.com/weir-ml/weir/internal/serve/measure"
@@ -164,7 +165,8 @@ func CheckDeployments(ctx context.Context, t *leader.Term, checks []deploy.Check
 			d.Layout = check.Current.GetLayout() // A comparison replaces it.
 		}
 		shouldCompare := check.Current != nil && !check.Config.ChangeInputs && check.Current.Digest != check.Config.Model.Digest
-		if !shouldCompare && check.Config.Measures() == nil && check.Config.Drift == nil && check.Config.By == "" {
+		needsLabels := check.Config.Canary != nil && check.Config.Canary.NeedsLabels()
+		if !shouldCompare && !needsLabels && check.Config.Measures() == nil && check.Config.Drift == nil && check.Config.By == "" {
 			continue
 		}
 		readers.Go(func() error {
@@ -173,6 +175,9 @@ func CheckDeployments(ctx context.Context, t *leader.Term, checks []deploy.Check
 			}
 			if d.Problem == "" {
 				d.Problem, d.Warning = checkRoutingKey(ctx, t, &check.Config)
+			}
+			if d.Problem == "" && needsLabels {
+				d.Problem = checkTwoClasses(ctx, t, &check.Config)
 			}
 			if d.Problem == "" {
 				d.Problem = checkDrift(ctx, t, &check.Config)
@@ -213,17 +218,23 @@ func compareSignatures(ctx context.Context, t *leader.Term, check deploy.Check) 
 		return inherited, ""
 	}
 	// If Weir trained both versions, a different input order means that the data has changed, so it is reported. An
-	// imported model is adapted instead, because users have little control over its input order and datatypes.
+	// imported model is adapted instead, because users have little control over its input order and datatypes. So is a
+	// version that drops inputs, because its clients need a layout anyway.
 	canAdapt := inherited != nil || check.Current.Runtime != "" || check.Config.Model.Runtime != ""
 	t.View(func(m *state.Machine) {
-		canAdapt = canAdapt && stateview.SupportsLayout(m, check.Current, t.OutdatedServers()...)
+		canAdapt = canAdapt && stateview.SupportsLayout(m, check.Current, t.OutdatedServers(edition.ImportedModels)...)
 	})
 	difference := current.Difference(candidate)
-	if canAdapt {
-		if layout, err = protocol.InheritLayout(current, candidate, inherited, check.Config.Tried()); err == nil {
+	if dropsInputs := protocol.DropsInputs(current, candidate); canAdapt || dropsInputs {
+		layout, err = protocol.InheritLayout(current, candidate, inherited, check.Config.Tried())
+		switch {
+		case err != nil:
+			difference = err.Error()
+		case dropsInputs:
+			return layout, checkDropSupport(t)
+		default:
 			return layout, ""
 		}
-		difference = err.Error()
 	}
 	if difference == "" {
 		return nil, ""
@@ -231,6 +242,20 @@ func compareSignatures(ctx context.Context, t *leader.Term, check deploy.Check) 
 	return nil, fmt.Sprintf("clients of version %d would get wrong predictions from version %d: %s; if this is intended, "+
 		"set 'change_inputs: true' (--change-inputs); otherwise deploy under another name",
 		check.Current.Version, check.Config.Model.Version, difference)
+}
+
+// checkDropSupport returns a problem if a part of the cluster cannot serve a layout with dropped inputs, or "".
+func checkDropSupport(t *leader.Term) string {
+	const feature = "dropping an input"
+	var err error
+	t.View(func(m *state.Machine) { err = m.CheckFeature(feature, rules.Chains, edition.DroppedInputs) })
+	switch {
+	case err != nil:
+		return err.Error()
+	case len(t.OutdatedServers(edition.DroppedInputs)) > 0:
+		return feature + ": serving processes of an earlier release are still running; deploy again when they have been replaced"
+	}
+	return ""
 }
 
 // checkRoutingKey examines a routing key that is not an input of the version. It may be a parameter or a further column of
@@ -279,6 +304,22 @@ func checkMeasures(ctx context.Context, t *leader.Term, config *workflow.DeployC
 		names = append(names, column.Name)
 	}
 	return config.CheckMeasures(names)
+}
+
+// checkTwoClasses returns a problem if a canary cannot measure the calibration and the log loss of the version, or "".
+func checkTwoClasses(ctx context.Context, t *leader.Term, config *workflow.DeployConfig) string {
+	if config.Model.Prefix == "" {
+		return ""
+	}
+	signature, err := readSignature(ctx, t, config.Model.Prefix)
+	if err != nil {
+		t.Logger().Warn("cannot validate the canary's limits", "deployment", config.Name, "error", err)
+		return ""
+	}
+	if hasTasks := signature.Labels != nil && config.Model.Runtime == ""; len(signature.Classes) == 2 || hasTasks {
+		return ""
+	}
+	return "canary: calibration and log_loss need a model with two classes; remove them, or judge the candidate by canary.metric"
 }
 
 // checkDrift returns a problem if the drift setting names a column that the version lacks, or "".

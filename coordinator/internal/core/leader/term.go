@@ -195,16 +195,18 @@ func (t *Term) Has(rule rules.Rule) bool { return t.deps.Store.Has(rule) }
 // LockRuns acquires the lock that keeps a finished run from being resumed while its files are deleted.
 func (t *Term) LockRuns(ctx context.Context) (unlock func(), err error) { return t.runLock.Lock(ctx) }
 
-// NoteOutdatedServer records a connected serving process of an earlier release, until forget is called.
-func (t *Term) NoteOutdatedServer(taskID string) (forget func()) {
-	t.outdated.Store(&taskID, nil) // Keying by pointer keeps the sessions of one task apart.
+// NoteOutdatedServer records a connected serving process that lacks an edition, until forget is called.
+func (t *Term) NoteOutdatedServer(taskID string, lacks edition.Edition) (forget func()) {
+	t.outdated.Store(&taskID, lacks) // Keying by pointer keeps the sessions of one task apart.
 	return func() { t.outdated.Delete(&taskID) }
 }
 
-// OutdatedServers returns the tasks that NoteOutdatedServer has recorded.
-func (t *Term) OutdatedServers() (taskIDs []string) {
-	for id := range t.outdated.Range {
-		taskIDs = append(taskIDs, *id.(*string))
+// OutdatedServers returns the recorded serving processes that lack an edition.
+func (t *Term) OutdatedServers(needed edition.Edition) (taskIDs []string) {
+	for id, lacks := range t.outdated.Range {
+		if needed.Has(lacks.(edition.Edition)) {
+			taskIDs = append(taskIDs, *id.(*string))
+		}
 	}
 	return taskIDs
 }

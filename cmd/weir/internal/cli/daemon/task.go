@@ -122,6 +122,7 @@ func runTask(ctx context.Context, role string, logger *slog.Logger) error {
 	hello := &weirv1.TaskHello{TaskId: id, Pid: uint32(os.Getpid()), CpuClass: kernel.ISA(), Numerics: kernel.Numerics}
 	hello.Frames = role == "serve"
 	hello.Layouts = role == "serve"
+	hello.DroppedInputs = role == "serve"
 	hello.Copies = role != "serve"
 	var listener net.Listener
 	var gatewayTLS *tls.Config
