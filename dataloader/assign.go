@@ -75,9 +75,11 @@ func (d Description) newSelection() *Selection {
 	return s
 }
 
-// samplesByFile returns Selection.ByFile for a split of the given files that treats each record independently.
+// samplesByFile returns Selection.ByFile for a split of the given files that treats each record independently. A
+// directory of partitions will have several files, even if it has one so far.
 func samplesByFile(e edition.Edition, files []File) bool {
-	return e.Has(edition.SamplingByFile) && len(files) > 1
+	isPartition := func(f File) bool { return f.Options != nil && len(f.Options.Constants) > 0 }
+	return e.Has(edition.SamplingByFile) && (len(files) > 1 || slices.ContainsFunc(files, isPartition))
 }
 
 // DependsOnAllRecords reports whether the set to which a record is assigned depends on the other records, as it does with

@@ -124,7 +124,8 @@ func runTask(ctx context.Context, cfg Config, session Session, o *orderState) (*
 	outputs, err := runStep(ctx, cfg, store, spec, session, o)
 	if revision, isRevised := errors.AsType[operator.Revision](err); isRevised {
 		cfg.Logger.Info("the training job starts again", "reason", revision.Reason)
-		return &weirv1.TaskReport{Report: &weirv1.TaskReport_Failure{Failure: &weirv1.TaskFailure{Message: revision.Reason, Revision: revision.JobRevision}}}, nil
+		failure := &weirv1.TaskFailure{Message: revision.Reason, Revision: revision.JobRevision}
+		return &weirv1.TaskReport{Report: &weirv1.TaskReport_Failure{Failure: failure}}, nil
 	}
 	encoded := make(map[string]string, len(outputs))
 	for name, value := range outputs {

@@ -26,6 +26,7 @@ steps:
       data: ${inputs.logs}
       label: click
       categories: [user, item, hour, place]
+      ignore: [day]
       holdout: 0.1
       downsample: {"0": 0.25} # Train on a quarter of the records without a click. Weights keep the model calibrated.
 
@@ -35,9 +36,9 @@ steps:
       data: ${steps.split.train}
       from: clicks@champion or none
       model: {factors: 8} # Must be the same every night.
-      optimizer: {name: adagrad, learning_rate: 0.05}
+      optimizer: {name: adagrad, learning_rate: 0.1}
       epochs: 1
-      batch: 512
+      batch: 64
     resources: {cpu: 0.25, memory: 256MiB}
 
   evaluate:

@@ -61,13 +61,13 @@ func (m *Machine) Precedents(run *weirv1.Run, step *weirv1.Step) *weirv1.Precede
 		return nil
 	}
 	root := m.moverOf(run).Run
-	p := &weirv1.Precedents{Run: root.Number}
+	p := &weirv1.Precedents{Run: root.Number, Attempt: step.Attempt}
 	for _, use := range m.namesOf(run) {
 		if use.Kind == access.KindData {
 			p.Datasets = append(p.Datasets, digestPattern().FindAllString(use.Value, -1)...)
 		}
 	}
-	if workflow.IsReplay(run) || root.Fork != nil {
+	if workflow.IsReplay(run) || chain.IsRepetition(root) {
 		return p
 	}
 	for _, turn := range openTurns(root) {
@@ -76,7 +76,8 @@ func (m *Machine) Precedents(run *weirv1.Run, step *weirv1.Step) *weirv1.Precede
 		}
 		for _, failed := range m.Line().Unlearned(root, turn) {
 			if !chain.Repeats(root, failed) {
-				p.Unlearned = append(p.Unlearned, &weirv1.UnlearnedRun{Number: failed.Number, Scheduled: failed.Schedule != "", Data: trainingData(failed, turn)})
+				unlearned := &weirv1.UnlearnedRun{Number: failed.Number, Scheduled: failed.Schedule != "", Data: trainingData(failed, turn)}
+				p.Unlearned = append(p.Unlearned, unlearned)
 			}
 		}
 	}
@@ -113,7 +114,7 @@ func (c change) revise(o proc.Ref, revision *weirv1.JobRevision) error {
 	switch {
 	case continuation.Revisions >= maxRevisions || len(revision.Jobs) > workflow.MaxReplayedJobs:
 		problem = "the warm start cannot be planned; set 'changed_data' to 'train' or 'skip'"
-	case len(revision.Jobs) > 0 && (workflow.IsReplay(run) || run.Fork != nil):
+	case len(revision.Jobs) > 0 && (workflow.IsReplay(run) || chain.IsRepetition(run)):
 		problem = "its data has changed again, which a fork or a replay cannot follow; submit the workflow again"
 	}
 	if problem != "" {

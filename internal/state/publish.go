@@ -67,14 +67,15 @@ func (c change) checkMove(run *weirv1.Run, alias string, target *weirv1.ModelVer
 		}
 	}
 	if turn := chain.TurnOn(mover.Run, target.Model, alias); turn != nil {
-		if !mover.IsStale(turn, name.Version) {
+		if !chain.IsStale(turn, name.Version) {
 			return nil
 		}
 		stale := &blockedMove{
-			cause:      fmt.Errorf("%s has moved to version %d since this run resolved it, so its model would replace what that version has learned", name.Title, name.Version.GetVersion()),
+			cause: fmt.Errorf("%s has moved to version %d since this run resolved it, so its model would replace what that version has learned",
+				name.Title, name.Version.GetVersion()),
 			isExpected: turn.Published && mover.IsLate(), remedy: fmt.Sprintf("run 'weir run retry %d' to train again from that version", mover.Run.Number),
 		}
-		if mover.Run.Fork != nil || turn.Published {
+		if len(turn.Originals) > 0 || turn.Published {
 			stale.remedy = "export the model under another name"
 		}
 		return stale
@@ -158,7 +159,8 @@ func (c change) publishExport(run *weirv1.Run, step *weirv1.Step, exported model
 	}
 	blocked := make(map[string]*blockedMove)
 	for _, alias := range aliases {
-		if blocked[alias] = c.checkMove(run, alias, version); blocked[alias] != nil && !blocked[alias].isExpected {
+		blocked[alias] = c.checkMove(run, alias, version)
+		if blocked[alias] != nil && !blocked[alias].isExpected {
 			return nil, blocked[alias]
 		}
 	}

@@ -242,7 +242,10 @@ func (c change) refuseDeploy(run *weirv1.Run, step *weirv1.Step) bool {
 		if chain.RejectionBy(r.target, r.deployment.Name) != nil && mover.IsLate() {
 			blocked = &blockedMove{cause: err, isExpected: true}
 		}
-	} else if blocked = r.checkBaseline(); blocked == nil {
+	} else {
+		blocked = r.checkBaseline()
+	}
+	if blocked == nil {
 		return false
 	}
 	if move, ok := errors.AsType[*blockedMove](blocked); ok && move.isExpected && workflow.SkipStep(step, move.cause.Error(), c.now) == nil {

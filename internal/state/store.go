@@ -223,7 +223,8 @@ func (m *Machine) ModelsSince(run *weirv1.Run) (versions []*weirv1.ModelVersion)
 	for _, v := range m.state.Models {
 		isLater := !v.CreatedAt.AsTime().Before(run.SubmittedAt.AsTime())
 		if isLater && access.TeamName(m.NameRecord(access.KindModel, v.Model).GetTeam()) == access.TeamName(run.Team) {
-			versions = append(versions, &weirv1.ModelVersion{Model: v.Model, Version: v.Version, Prefix: v.Prefix, Runtime: v.Runtime, Checkpoint: v.Checkpoint})
+			kept := &weirv1.ModelVersion{Model: v.Model, Version: v.Version, Prefix: v.Prefix, Runtime: v.Runtime, Checkpoint: v.Checkpoint}
+			versions = append(versions, kept)
 		}
 	}
 	return versions

@@ -46,7 +46,7 @@ func openTurns(run *weirv1.Run) (open []*weirv1.Turn) {
 // versions of its parent, and a run that has published keeps those from which it did.
 func (m *Machine) OutdatedTurns(run *weirv1.Run) (outdated []*weirv1.Turn) {
 	for _, turn := range openTurns(run) {
-		if run.Fork == nil && !turn.Published && m.aliasName(turn.Model, turn.Alias).Version.GetVersion() != turn.Version {
+		if len(turn.Originals) == 0 && !turn.Published && m.aliasName(turn.Model, turn.Alias).Version.GetVersion() != turn.Version {
 			outdated = append(outdated, turn)
 		}
 	}
@@ -134,7 +134,7 @@ func hasTrained(step *weirv1.Step) bool {
 // drops its records. A user who submits a run sees it fail, so only its valid records of an existing chain count, unless
 // another run was already waiting.
 func (c change) owesRecords(run *weirv1.Run, turn *weirv1.Turn) bool {
-	if run.Cancelling || run.State == weirv1.RunState_RUN_STATE_CANCELLED || run.Fork != nil {
+	if run.Cancelling || run.State == weirv1.RunState_RUN_STATE_CANCELLED || len(turn.Originals) > 0 {
 		return false
 	}
 	isSuccessor := func(other *weirv1.Run) bool {

@@ -425,8 +425,12 @@ if TYPE_CHECKING:
         """Maximum amount by which the candidate's mean of the metric can be worse than that of the current version. Default: 0."""
         worse: float
         """Same as max_regression, which is the preferred name."""
+        calibration: float
+        """Maximum distance from 1 of the candidate's calibration, which is its mean probability divided by the observed rate: 0.1 allows 0.9 to 1.1. It needs two classes, and true labels of both as feedback. Default: no limit."""
+        log_loss: float
+        """Maximum amount by which the candidate's log loss can exceed that of the current version. It needs the same feedback as 'calibration'. Default: no limit."""
         window: str
-        """Attribution window: how long feedback for a routing key is counted after the first prediction for that key. Default: 5m."""
+        """Attribution window: how long feedback for a routing key is counted after the first prediction for that key, and a true label after its request. Default: 5m."""
 
     class DeployTest(TypedDict, total=False):
         metric: str
@@ -1118,7 +1122,7 @@ def deploy(
     isolated: Run the deployment in dedicated processes. By default, models share processes unless the step sets 'resources'.
     memory: Memory for each process, such as 2GiB. Setting it gives the deployment dedicated processes. Default: as much as its models need.
     traffic: Fraction of the requests to send to the candidate until it is promoted or rolled back manually.
-    canary: Canary rollout: send the candidate an increasing fraction of the requests, and roll back automatically if it fails or is slow. Write 'canary: {}' for the default stages. Prediction quality is checked only if 'metric' is set.
+    canary: Canary rollout: send the candidate an increasing fraction of the requests, and roll back automatically if it fails or is slow. Write 'canary: {}' for the default stages. Prediction quality is checked only if 'metric', 'calibration' or 'log_loss' is set.
     test: A/B test: compare the candidate with the current version by feedback, the outcomes (such as clicks) that clients report for their predictions.
     shadow: Shadow rollout: mirror all requests, or this fraction of them, to the candidate. Its predictions are compared with those of the current version and are not returned to clients.
     by: Input to use as the routing key, such as user. Requests with the same key go to the same version. The Weir-Key request header takes precedence. Without a key, each request is routed independently.
@@ -1133,7 +1137,7 @@ def deploy(
     follow: Redeploy with the same settings whenever the alias that 'model' references moves to another version. With digits@latest, every new version is deployed. If 'canary' is set, each new version goes through a canary rollout.
     await_decision: Keep the step running until the candidate is promoted, and fail the step if the candidate is rolled back. By default, the step finishes when the rollout starts.
     below_baseline: Allow a version that the evaluate steps of this run have found to be no better than a constant prediction. By default the step fails instead of replacing the current version with it.
-    change_inputs: Allow a version whose inputs or classes differ from those of the current version. By default the step fails in that case, because existing clients would get wrong predictions.
+    change_inputs: Allow a version with new or changed inputs, or with other classes. By default the step fails in that case, because existing clients would get wrong predictions. Dropping an input does not need it.
     """
     return _add(Deploy, "deploy", locals())
 
@@ -1189,7 +1193,7 @@ def command(
 class Compare(graph.Outputs):
     """Outputs of compare."""
 
-    _kinds = {"better": "boolean", "difference": "number", "low": "number", "high": "number", "score": "number", "score_against": "number", "metric": "string", "weight": "string", "records": "integer", "left_out": "integer"}
+    _kinds = {"better": "boolean", "difference": "number", "low": "number", "high": "number", "score": "number", "score_against": "number", "calibration": "number", "metric": "string", "weight": "string", "records": "integer", "left_out": "integer"}
     better: bool
     """Whether the new model should replace the baseline."""
     difference: float
@@ -1202,6 +1206,8 @@ class Compare(graph.Outputs):
     """Value of the metric for the new model."""
     score_against: float
     """Value of the metric for the baseline."""
+    calibration: float
+    """Calibration of the new model, if the setting 'calibration' limits it."""
     metric: str
     """Name of the metric."""
     weight: str
@@ -1221,6 +1227,7 @@ def compare(
     confidence: float | None = None,
     at_least: float | None = None,
     tolerance: float | None = None,
+    calibration: float | None = None,
     label: str | None = None,
     weight: str | None = None,
     header: Sequence[str] | None = None,
@@ -1237,6 +1244,7 @@ def compare(
     confidence: Confidence level of the interval that the outputs 'low' and 'high' report. Default: 0.95.
     at_least: Minimum improvement that the confidence interval must show, in the units of the metric. Default: any statistically significant improvement.
     tolerance: Non-inferiority margin: also accept the new model if the confidence interval shows that it is worse by no more than this. Use it for models that are retrained daily.
+    calibration: For two classes: maximum distance from 1 of the new model's calibration, as evaluate reports it. 0.1 allows 0.9 to 1.1. A model outside the limit is not better, even if there is no baseline. Default: no limit.
     label: For a model with several labels: the label by which the models are compared. Default: the first.
     weight: Column or formula that gives the weight of each record for both models, if the data is a table. Default: 1.
     header: Column names, if the data is a table of CSV files without a header row. Default: those of the model's training files.

@@ -121,7 +121,7 @@ func (m *month) dataOf(day int) string {
 
 func (m *month) reschedule() {
 	if m.isCumulative {
-		m.putSchedule(m.logs.dir + "/${run.zone}/..")
+		orFatal(m.addSchedule(m.spec(neverDue+"\ninputs: {logs: {type: file}}", "${inputs.logs}"), "logs="+m.logs.dir))(m.t)
 	} else {
 		m.putSchedule(m.logs.dir + "/day=${run.date}")
 	}
@@ -129,7 +129,8 @@ func (m *month) reschedule() {
 
 // finish waits for a run that reads a day, follows the advice of an expected stop, and updates the reference model.
 func (m *month) finish(run *weirv1.Run, day int) error {
-	if run = m.end(run); run.State == weirv1.RunState_RUN_STATE_FAILED && m.unwanted != "" {
+	run = m.end(run)
+	if run.State == weirv1.RunState_RUN_STATE_FAILED && m.unwanted != "" {
 		run = m.follow(run.Failure.Message, m.unwanted)
 	} else if m.unwanted != "" {
 		return fmt.Errorf("the run has not asked about the rollback: %s", describe(run))
@@ -337,6 +338,7 @@ func (h history) play(t *testing.T) (problem error) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &month{adsTeam: newAdsTeam(t), history: h, logs: newLogs(t), present: make(map[int][]string), delivered: make(map[int][]string)}
 		m.loop.alias, m.loop.optimizer = h.alias, h.optimizer
+		m.arrive(1)
 		m.reschedule()
 		night := []historyEvent{{kind: "night"}}
 		for _, event := range slices.Concat(night, h.events, night) {

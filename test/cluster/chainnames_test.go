@@ -40,7 +40,7 @@ func TestRunsThatContinueANameTakeTurns(t *testing.T) {
 func TestBackfillLeavesTheNamesOfALaterDay(t *testing.T) {
 	withAdsTeam(t, func(t *testing.T, a *adsTeam, data logs) {
 		data.deliver(-8, -1)
-		spec := edit.First(a.spec(`start: [{cron: "0 23 * * *"}]`, data.dir+"/day=${run.date}"), "from: clicks@champion or none, ", "")
+		spec := edit.First(a.spec(neverDue, data.dir+"/day=${run.date}"), "from: clicks@champion or none, ", "")
 		orFatal(a.api.PutSchedule(t.Context(), &weirv1.PutScheduleRequest{RequestId: rand.Text(), Run: &weirv1.SubmitRunRequest{Spec: spec}}))(t)
 		a.succeed(a.trigger(-1))
 		a.succeed(a.backfill(-8))

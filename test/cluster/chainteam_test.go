@@ -55,19 +55,19 @@ type logs struct {
 	dir string
 }
 
-func newLogs(t *testing.T) logs { return logs{t, t.TempDir()} }
+func newLogs(t *testing.T) logs { return logs{t, publicDir(t)} }
 
 func (l logs) partition(day int) string { return filepath.Join(l.dir, "day="+dateOf(day)) }
 
 // add adds files to a partition.
 func (l logs) add(day int, records []string, parts int) {
-	orFatal(0, os.MkdirAll(l.partition(day), 0o700))(l.t)
+	orFatal(0, os.MkdirAll(l.partition(day), 0o755))(l.t)
 	job := sha256.Sum256(fmt.Append(nil, records, parts))
 	first := len(orFatal(os.ReadDir(l.partition(day)))(l.t))
 	for part := range parts {
 		text := "item,price,views,click\n" + strings.Join(records[part*len(records)/parts:(part+1)*len(records)/parts], "\n") + "\n"
 		name := fmt.Sprintf("part-%05d-%x-c000.csv", first+part, job[:8])
-		orFatal(0, os.WriteFile(filepath.Join(l.partition(day), name), []byte(text), 0o600))(l.t)
+		orFatal(0, os.WriteFile(filepath.Join(l.partition(day), name), []byte(text), 0o644))(l.t)
 	}
 }
 
@@ -161,10 +161,13 @@ func (a *adsTeam) learn(data string) *weirv1.Run {
 	return a.succeed(a.start(data))
 }
 
-// putSchedule schedules the workflow at a time that no test reaches. data may refer to the date of the run.
+// neverDue is a trigger at a time that no test reaches.
+const neverDue = `start: [{cron: "0 23 * * *"}]`
+
+// putSchedule schedules the workflow. data may refer to the date of the run.
 func (a *adsTeam) putSchedule(data string) {
 	a.t.Helper()
-	run := &weirv1.SubmitRunRequest{SpecName: "nightly.yaml", Spec: a.spec(`start: [{cron: "0 23 * * *"}]`, data), OwnFolders: true}
+	run := &weirv1.SubmitRunRequest{SpecName: "nightly.yaml", Spec: a.spec(neverDue, data), OwnFolders: true}
 	orFatal(a.api.PutSchedule(a.t.Context(), &weirv1.PutScheduleRequest{RequestId: rand.Text(), Run: run}))(a.t)
 }
 

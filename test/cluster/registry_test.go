@@ -49,7 +49,7 @@ steps:
   hand: {operator: command, with: {command: [output, '{"model": ${steps.export.model}}']}}
   handed: {operator: evaluate, with: {data: "${steps.split.test}", model: "${steps.hand.model}"}}
   table: {operator: evaluate, with: {data: "${inputs.data}", model: m@1}}
-  compare: {operator: compare, with: {data: "${steps.split.test}", model: m@1, against: m@challenger or none}}
+  compare: {operator: compare, with: {data: "${steps.split.test}", model: m@1, against: unborn@challenger or none}}
 `, digitsInputs(t)).Id, nil)
 		if second.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
 			t.Fatal(describe(second))

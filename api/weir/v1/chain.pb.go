@@ -87,7 +87,10 @@ type Turn struct {
 	// The steps that may move the name. The turn ends with the last of them.
 	Steps []string `protobuf:"bytes,4,rep,name=steps,proto3" json:"steps,omitempty"`
 	// The run has moved the name.
-	Published     bool `protobuf:"varint,5,opt,name=published,proto3" json:"published,omitempty"`
+	Published bool `protobuf:"varint,5,opt,name=published,proto3" json:"published,omitempty"`
+	// For a fork, its publication or a reproduction: the ids of the runs whose job it repeats. It keeps their version, and may
+	// replace their result.
+	Originals     []string `protobuf:"bytes,6,rep,name=originals,proto3" json:"originals,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -155,6 +158,13 @@ func (x *Turn) GetPublished() bool {
 		return x.Published
 	}
 	return false
+}
+
+func (x *Turn) GetOriginals() []string {
+	if x != nil {
+		return x.Originals
+	}
+	return nil
 }
 
 // VersionRejection records that a deployment has rolled a version back.
@@ -457,7 +467,9 @@ type Precedents struct {
 	// The digests of the registered datasets that the run reads.
 	Datasets []string `protobuf:"bytes,3,rep,name=datasets,proto3" json:"datasets,omitempty"`
 	// The number of the top-level run.
-	Run           uint64 `protobuf:"varint,4,opt,name=run,proto3" json:"run,omitempty"`
+	Run uint64 `protobuf:"varint,4,opt,name=run,proto3" json:"run,omitempty"`
+	// The attempt of the step, for which the check is made once.
+	Attempt       uint32 `protobuf:"varint,5,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -520,6 +532,13 @@ func (x *Precedents) GetRun() uint64 {
 	return 0
 }
 
+func (x *Precedents) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
 // RejectedVersion is a rejected version that concerns a warm start.
 type RejectedVersion struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -530,7 +549,9 @@ type RejectedVersion struct {
 	Prefix      string `protobuf:"bytes,3,opt,name=prefix,proto3" json:"prefix,omitempty"`
 	Predecessor string `protobuf:"bytes,4,opt,name=predecessor,proto3" json:"predecessor,omitempty"`
 	// The base model is this version or a descendant. Otherwise it is an ancestor.
-	Inherited     bool `protobuf:"varint,5,opt,name=inherited,proto3" json:"inherited,omitempty"`
+	Inherited bool `protobuf:"varint,5,opt,name=inherited,proto3" json:"inherited,omitempty"`
+	// The advice that names the decisions about its records.
+	Choices       string `protobuf:"bytes,6,opt,name=choices,proto3" json:"choices,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -600,6 +621,13 @@ func (x *RejectedVersion) GetInherited() bool {
 	return false
 }
 
+func (x *RejectedVersion) GetChoices() string {
+	if x != nil {
+		return x.Choices
+	}
+	return ""
+}
+
 // UnlearnedRun is a run that failed before it could publish what it was to learn.
 type UnlearnedRun struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -667,13 +695,14 @@ var File_weir_v1_chain_proto protoreflect.FileDescriptor
 
 const file_weir_v1_chain_proto_rawDesc = "" +
 	"\n" +
-	"\x13weir/v1/chain.proto\x12\aweir.v1\"\x80\x01\n" +
+	"\x13weir/v1/chain.proto\x12\aweir.v1\"\x9e\x01\n" +
 	"\x04Turn\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x14\n" +
 	"\x05alias\x18\x02 \x01(\tR\x05alias\x12\x18\n" +
 	"\aversion\x18\x03 \x01(\x04R\aversion\x12\x14\n" +
 	"\x05steps\x18\x04 \x03(\tR\x05steps\x12\x1c\n" +
-	"\tpublished\x18\x05 \x01(\bR\tpublished\"u\n" +
+	"\tpublished\x18\x05 \x01(\bR\tpublished\x12\x1c\n" +
+	"\toriginals\x18\x06 \x03(\tR\toriginals\"u\n" +
 	"\x10VersionRejection\x12\x1e\n" +
 	"\n" +
 	"deployment\x18\x01 \x01(\tR\n" +
@@ -696,19 +725,21 @@ const file_weir_v1_chain_proto_rawDesc = "" +
 	"\vReplayedJob\x12\x1a\n" +
 	"\btraining\x18\x01 \x01(\tR\btraining\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\tR\x06digest\x12\x14\n" +
-	"\x05files\x18\x03 \x01(\tR\x05files\"\xa5\x01\n" +
+	"\x05files\x18\x03 \x01(\tR\x05files\"\xbf\x01\n" +
 	"\n" +
 	"Precedents\x124\n" +
 	"\brejected\x18\x01 \x03(\v2\x18.weir.v1.RejectedVersionR\brejected\x123\n" +
 	"\tunlearned\x18\x02 \x03(\v2\x15.weir.v1.UnlearnedRunR\tunlearned\x12\x1a\n" +
 	"\bdatasets\x18\x03 \x03(\tR\bdatasets\x12\x10\n" +
-	"\x03run\x18\x04 \x01(\x04R\x03run\"\xb6\x01\n" +
+	"\x03run\x18\x04 \x01(\x04R\x03run\x12\x18\n" +
+	"\aattempt\x18\x05 \x01(\rR\aattempt\"\xd0\x01\n" +
 	"\x0fRejectedVersion\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x127\n" +
 	"\trejection\x18\x02 \x01(\v2\x19.weir.v1.VersionRejectionR\trejection\x12\x16\n" +
 	"\x06prefix\x18\x03 \x01(\tR\x06prefix\x12 \n" +
 	"\vpredecessor\x18\x04 \x01(\tR\vpredecessor\x12\x1c\n" +
-	"\tinherited\x18\x05 \x01(\bR\tinherited\"X\n" +
+	"\tinherited\x18\x05 \x01(\bR\tinherited\x12\x18\n" +
+	"\achoices\x18\x06 \x01(\tR\achoices\"X\n" +
 	"\fUnlearnedRun\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x1c\n" +
 	"\tscheduled\x18\x02 \x01(\bR\tscheduled\x12\x12\n" +

@@ -150,9 +150,11 @@ type VersionPredictions struct {
 	// Number of requests that were not recorded because of overload.
 	Dropped uint64 `protobuf:"varint,6,opt,name=dropped,proto3" json:"dropped,omitempty"`
 	// Names of all classes; empty if they are not known or too many.
-	ClassNames    []string `protobuf:"bytes,7,rep,name=class_names,json=classNames,proto3" json:"class_names,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ClassNames []string `protobuf:"bytes,7,rep,name=class_names,json=classNames,proto3" json:"class_names,omitempty"`
+	// For a model with two classes: calibration describes the first instead of the second.
+	FirstIsPositive bool `protobuf:"varint,3200,opt,name=first_is_positive,json=firstIsPositive,proto3" json:"first_is_positive,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *VersionPredictions) Reset() {
@@ -232,6 +234,13 @@ func (x *VersionPredictions) GetClassNames() []string {
 		return x.ClassNames
 	}
 	return nil
+}
+
+func (x *VersionPredictions) GetFirstIsPositive() bool {
+	if x != nil {
+		return x.FirstIsPositive
+	}
+	return false
 }
 
 type RequestPredictions struct {
@@ -431,7 +440,9 @@ type LiveSums struct {
 	// The requests that can still receive feedback.
 	Open *TrialNews `protobuf:"bytes,4,opt,name=open,proto3" json:"open,omitempty"`
 	// Totals of all other requests.
-	Closed        *LiveTotals `protobuf:"bytes,5,opt,name=closed,proto3" json:"closed,omitempty"`
+	Closed *LiveTotals `protobuf:"bytes,5,opt,name=closed,proto3" json:"closed,omitempty"`
+	// The current stage of a canary that checks calibration or log loss.
+	Stage         *StageSums `protobuf:"bytes,3200,opt,name=stage,proto3" json:"stage,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -501,6 +512,328 @@ func (x *LiveSums) GetClosed() *LiveTotals {
 	return nil
 }
 
+func (x *LiveSums) GetStage() *StageSums {
+	if x != nil {
+		return x.Stage
+	}
+	return nil
+}
+
+// StageSums aggregates the predictions and labels of one stage of a canary.
+type StageSums struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// What is aggregated. Another stage starts from scratch.
+	Key *StageKey `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
+	// The requests whose window is open.
+	Open *LiveSums `protobuf:"bytes,2,opt,name=open,proto3" json:"open,omitempty"`
+	// The sums of all other requests.
+	Current   *LabeledSums `protobuf:"bytes,3,opt,name=current,proto3" json:"current,omitempty"`
+	Candidate *LabeledSums `protobuf:"bytes,4,opt,name=candidate,proto3" json:"candidate,omitempty"`
+	// When the leader last asked for the sums, in Unix microseconds.
+	Read          uint64 `protobuf:"varint,5,opt,name=read,proto3" json:"read,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *StageSums) Reset() {
+	*x = StageSums{}
+	mi := &file_weir_v1_feedback_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StageSums) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StageSums) ProtoMessage() {}
+
+func (x *StageSums) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_feedback_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StageSums.ProtoReflect.Descriptor instead.
+func (*StageSums) Descriptor() ([]byte, []int) {
+	return file_weir_v1_feedback_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *StageSums) GetKey() *StageKey {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *StageSums) GetOpen() *LiveSums {
+	if x != nil {
+		return x.Open
+	}
+	return nil
+}
+
+func (x *StageSums) GetCurrent() *LabeledSums {
+	if x != nil {
+		return x.Current
+	}
+	return nil
+}
+
+func (x *StageSums) GetCandidate() *LabeledSums {
+	if x != nil {
+		return x.Candidate
+	}
+	return nil
+}
+
+func (x *StageSums) GetRead() uint64 {
+	if x != nil {
+		return x.Read
+	}
+	return 0
+}
+
+type StageKey struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// When the stage began, and how long after a prediction its labels count, in microseconds.
+	Since            uint64 `protobuf:"varint,1,opt,name=since,proto3" json:"since,omitempty"`
+	Window           uint64 `protobuf:"varint,2,opt,name=window,proto3" json:"window,omitempty"`
+	CurrentModel     string `protobuf:"bytes,3,opt,name=current_model,json=currentModel,proto3" json:"current_model,omitempty"`
+	CurrentVersion   uint64 `protobuf:"varint,4,opt,name=current_version,json=currentVersion,proto3" json:"current_version,omitempty"`
+	CandidateModel   string `protobuf:"bytes,5,opt,name=candidate_model,json=candidateModel,proto3" json:"candidate_model,omitempty"`
+	CandidateVersion uint64 `protobuf:"varint,6,opt,name=candidate_version,json=candidateVersion,proto3" json:"candidate_version,omitempty"`
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *StageKey) Reset() {
+	*x = StageKey{}
+	mi := &file_weir_v1_feedback_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *StageKey) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*StageKey) ProtoMessage() {}
+
+func (x *StageKey) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_feedback_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use StageKey.ProtoReflect.Descriptor instead.
+func (*StageKey) Descriptor() ([]byte, []int) {
+	return file_weir_v1_feedback_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *StageKey) GetSince() uint64 {
+	if x != nil {
+		return x.Since
+	}
+	return 0
+}
+
+func (x *StageKey) GetWindow() uint64 {
+	if x != nil {
+		return x.Window
+	}
+	return 0
+}
+
+func (x *StageKey) GetCurrentModel() string {
+	if x != nil {
+		return x.CurrentModel
+	}
+	return ""
+}
+
+func (x *StageKey) GetCurrentVersion() uint64 {
+	if x != nil {
+		return x.CurrentVersion
+	}
+	return 0
+}
+
+func (x *StageKey) GetCandidateModel() string {
+	if x != nil {
+		return x.CandidateModel
+	}
+	return ""
+}
+
+func (x *StageKey) GetCandidateVersion() uint64 {
+	if x != nil {
+		return x.CandidateVersion
+	}
+	return 0
+}
+
+// LabeledSums sums the labeled requests of a model with two classes.
+type LabeledSums struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Per request: the sum of the log losses, and the number of labeled records.
+	LogLoss *RatioSums `protobuf:"bytes,1,opt,name=log_loss,json=logLoss,proto3" json:"log_loss,omitempty"`
+	// By the hash of a class. Per request: the sum of its probabilities, and the number of records that have it as their label.
+	Classes map[uint64]*RatioSums `protobuf:"bytes,2,rep,name=classes,proto3" json:"classes,omitempty" protobuf_key:"fixed64,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Hash of the version's positive class.
+	Positive      uint64 `protobuf:"fixed64,3,opt,name=positive,proto3" json:"positive,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LabeledSums) Reset() {
+	*x = LabeledSums{}
+	mi := &file_weir_v1_feedback_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LabeledSums) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LabeledSums) ProtoMessage() {}
+
+func (x *LabeledSums) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_feedback_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LabeledSums.ProtoReflect.Descriptor instead.
+func (*LabeledSums) Descriptor() ([]byte, []int) {
+	return file_weir_v1_feedback_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *LabeledSums) GetLogLoss() *RatioSums {
+	if x != nil {
+		return x.LogLoss
+	}
+	return nil
+}
+
+func (x *LabeledSums) GetClasses() map[uint64]*RatioSums {
+	if x != nil {
+		return x.Classes
+	}
+	return nil
+}
+
+func (x *LabeledSums) GetPositive() uint64 {
+	if x != nil {
+		return x.Positive
+	}
+	return 0
+}
+
+// RatioSums sums pairs (x, y) and their products, from which follow the ratio of the sums and its variance.
+type RatioSums struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Count         uint64                 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
+	X             float64                `protobuf:"fixed64,2,opt,name=x,proto3" json:"x,omitempty"`
+	Y             float64                `protobuf:"fixed64,3,opt,name=y,proto3" json:"y,omitempty"`
+	Xx            float64                `protobuf:"fixed64,4,opt,name=xx,proto3" json:"xx,omitempty"`
+	Xy            float64                `protobuf:"fixed64,5,opt,name=xy,proto3" json:"xy,omitempty"`
+	Yy            float64                `protobuf:"fixed64,6,opt,name=yy,proto3" json:"yy,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RatioSums) Reset() {
+	*x = RatioSums{}
+	mi := &file_weir_v1_feedback_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RatioSums) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RatioSums) ProtoMessage() {}
+
+func (x *RatioSums) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_feedback_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RatioSums.ProtoReflect.Descriptor instead.
+func (*RatioSums) Descriptor() ([]byte, []int) {
+	return file_weir_v1_feedback_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *RatioSums) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *RatioSums) GetX() float64 {
+	if x != nil {
+		return x.X
+	}
+	return 0
+}
+
+func (x *RatioSums) GetY() float64 {
+	if x != nil {
+		return x.Y
+	}
+	return 0
+}
+
+func (x *RatioSums) GetXx() float64 {
+	if x != nil {
+		return x.Xx
+	}
+	return 0
+}
+
+func (x *RatioSums) GetXy() float64 {
+	if x != nil {
+		return x.Xy
+	}
+	return 0
+}
+
+func (x *RatioSums) GetYy() float64 {
+	if x != nil {
+		return x.Yy
+	}
+	return 0
+}
+
 // LiveTotals has the sums from which LiveFeedback is computed.
 type LiveTotals struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -520,7 +853,7 @@ type LiveTotals struct {
 
 func (x *LiveTotals) Reset() {
 	*x = LiveTotals{}
-	mi := &file_weir_v1_feedback_proto_msgTypes[5]
+	mi := &file_weir_v1_feedback_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -532,7 +865,7 @@ func (x *LiveTotals) String() string {
 func (*LiveTotals) ProtoMessage() {}
 
 func (x *LiveTotals) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_feedback_proto_msgTypes[5]
+	mi := &file_weir_v1_feedback_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -545,7 +878,7 @@ func (x *LiveTotals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LiveTotals.ProtoReflect.Descriptor instead.
 func (*LiveTotals) Descriptor() ([]byte, []int) {
-	return file_weir_v1_feedback_proto_rawDescGZIP(), []int{5}
+	return file_weir_v1_feedback_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *LiveTotals) GetVersions() []*VersionTotals {
@@ -614,15 +947,22 @@ type VersionTotals struct {
 	Absolute float64 `protobuf:"fixed64,5,opt,name=absolute,proto3" json:"absolute,omitempty"`
 	Squared  float64 `protobuf:"fixed64,6,opt,name=squared,proto3" json:"squared,omitempty"`
 	// Number and sum of the other values, by name.
-	Counts        map[string]uint64  `protobuf:"bytes,7,rep,name=counts,proto3" json:"counts,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	Sums          map[string]float64 `protobuf:"bytes,8,rep,name=sums,proto3" json:"sums,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
+	Counts map[string]uint64  `protobuf:"bytes,7,rep,name=counts,proto3" json:"counts,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
+	Sums   map[string]float64 `protobuf:"bytes,8,rep,name=sums,proto3" json:"sums,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"fixed64,2,opt,name=value"`
+	// Number of the labeled records that have a probability, and the sum of their log losses.
+	Scored  uint64  `protobuf:"varint,3200,opt,name=scored,proto3" json:"scored,omitempty"`
+	LogLoss float64 `protobuf:"fixed64,3201,opt,name=log_loss,json=logLoss,proto3" json:"log_loss,omitempty"`
+	// Of those records: the sum of the positive class's probabilities, and the number that have it as their label.
+	Predicted     float64 `protobuf:"fixed64,3202,opt,name=predicted,proto3" json:"predicted,omitempty"`
+	Positives     uint64  `protobuf:"varint,3203,opt,name=positives,proto3" json:"positives,omitempty"`
+	PositiveClass string  `protobuf:"bytes,3204,opt,name=positive_class,json=positiveClass,proto3" json:"positive_class,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *VersionTotals) Reset() {
 	*x = VersionTotals{}
-	mi := &file_weir_v1_feedback_proto_msgTypes[6]
+	mi := &file_weir_v1_feedback_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -634,7 +974,7 @@ func (x *VersionTotals) String() string {
 func (*VersionTotals) ProtoMessage() {}
 
 func (x *VersionTotals) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_feedback_proto_msgTypes[6]
+	mi := &file_weir_v1_feedback_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -647,7 +987,7 @@ func (x *VersionTotals) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionTotals.ProtoReflect.Descriptor instead.
 func (*VersionTotals) Descriptor() ([]byte, []int) {
-	return file_weir_v1_feedback_proto_rawDescGZIP(), []int{6}
+	return file_weir_v1_feedback_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *VersionTotals) GetModel() string {
@@ -706,6 +1046,41 @@ func (x *VersionTotals) GetSums() map[string]float64 {
 	return nil
 }
 
+func (x *VersionTotals) GetScored() uint64 {
+	if x != nil {
+		return x.Scored
+	}
+	return 0
+}
+
+func (x *VersionTotals) GetLogLoss() float64 {
+	if x != nil {
+		return x.LogLoss
+	}
+	return 0
+}
+
+func (x *VersionTotals) GetPredicted() float64 {
+	if x != nil {
+		return x.Predicted
+	}
+	return 0
+}
+
+func (x *VersionTotals) GetPositives() uint64 {
+	if x != nil {
+		return x.Positives
+	}
+	return 0
+}
+
+func (x *VersionTotals) GetPositiveClass() string {
+	if x != nil {
+		return x.PositiveClass
+	}
+	return ""
+}
+
 // KeysAnswered lists the routing keys that one version served. Each key is reported only occasionally.
 type KeysAnswered struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -725,7 +1100,7 @@ type KeysAnswered struct {
 
 func (x *KeysAnswered) Reset() {
 	*x = KeysAnswered{}
-	mi := &file_weir_v1_feedback_proto_msgTypes[7]
+	mi := &file_weir_v1_feedback_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -737,7 +1112,7 @@ func (x *KeysAnswered) String() string {
 func (*KeysAnswered) ProtoMessage() {}
 
 func (x *KeysAnswered) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_feedback_proto_msgTypes[7]
+	mi := &file_weir_v1_feedback_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -750,7 +1125,7 @@ func (x *KeysAnswered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeysAnswered.ProtoReflect.Descriptor instead.
 func (*KeysAnswered) Descriptor() ([]byte, []int) {
-	return file_weir_v1_feedback_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_feedback_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *KeysAnswered) GetTreatment() bool {
@@ -809,7 +1184,7 @@ type KeyFeedback struct {
 
 func (x *KeyFeedback) Reset() {
 	*x = KeyFeedback{}
-	mi := &file_weir_v1_feedback_proto_msgTypes[8]
+	mi := &file_weir_v1_feedback_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -821,7 +1196,7 @@ func (x *KeyFeedback) String() string {
 func (*KeyFeedback) ProtoMessage() {}
 
 func (x *KeyFeedback) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_feedback_proto_msgTypes[8]
+	mi := &file_weir_v1_feedback_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -834,7 +1209,7 @@ func (x *KeyFeedback) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyFeedback.ProtoReflect.Descriptor instead.
 func (*KeyFeedback) Descriptor() ([]byte, []int) {
-	return file_weir_v1_feedback_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_feedback_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *KeyFeedback) GetKey() uint64 {
@@ -888,7 +1263,7 @@ type AnswersCompared struct {
 
 func (x *AnswersCompared) Reset() {
 	*x = AnswersCompared{}
-	mi := &file_weir_v1_feedback_proto_msgTypes[9]
+	mi := &file_weir_v1_feedback_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -900,7 +1275,7 @@ func (x *AnswersCompared) String() string {
 func (*AnswersCompared) ProtoMessage() {}
 
 func (x *AnswersCompared) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_feedback_proto_msgTypes[9]
+	mi := &file_weir_v1_feedback_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -913,7 +1288,7 @@ func (x *AnswersCompared) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AnswersCompared.ProtoReflect.Descriptor instead.
 func (*AnswersCompared) Descriptor() ([]byte, []int) {
-	return file_weir_v1_feedback_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_feedback_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *AnswersCompared) GetRequests() uint64 {
@@ -1031,7 +1406,7 @@ type TrialSums struct {
 
 func (x *TrialSums) Reset() {
 	*x = TrialSums{}
-	mi := &file_weir_v1_feedback_proto_msgTypes[10]
+	mi := &file_weir_v1_feedback_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1043,7 +1418,7 @@ func (x *TrialSums) String() string {
 func (*TrialSums) ProtoMessage() {}
 
 func (x *TrialSums) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_feedback_proto_msgTypes[10]
+	mi := &file_weir_v1_feedback_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1056,7 +1431,7 @@ func (x *TrialSums) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrialSums.ProtoReflect.Descriptor instead.
 func (*TrialSums) Descriptor() ([]byte, []int) {
-	return file_weir_v1_feedback_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_feedback_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *TrialSums) GetPurpose() string {
@@ -1175,7 +1550,7 @@ type TrialSide struct {
 
 func (x *TrialSide) Reset() {
 	*x = TrialSide{}
-	mi := &file_weir_v1_feedback_proto_msgTypes[11]
+	mi := &file_weir_v1_feedback_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1187,7 +1562,7 @@ func (x *TrialSide) String() string {
 func (*TrialSide) ProtoMessage() {}
 
 func (x *TrialSide) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_feedback_proto_msgTypes[11]
+	mi := &file_weir_v1_feedback_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1200,7 +1575,7 @@ func (x *TrialSide) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrialSide.ProtoReflect.Descriptor instead.
 func (*TrialSide) Descriptor() ([]byte, []int) {
-	return file_weir_v1_feedback_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_feedback_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *TrialSide) GetSeen() uint64 {
@@ -1273,7 +1648,7 @@ type TrialBucket struct {
 
 func (x *TrialBucket) Reset() {
 	*x = TrialBucket{}
-	mi := &file_weir_v1_feedback_proto_msgTypes[12]
+	mi := &file_weir_v1_feedback_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1285,7 +1660,7 @@ func (x *TrialBucket) String() string {
 func (*TrialBucket) ProtoMessage() {}
 
 func (x *TrialBucket) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_feedback_proto_msgTypes[12]
+	mi := &file_weir_v1_feedback_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1298,7 +1673,7 @@ func (x *TrialBucket) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrialBucket.ProtoReflect.Descriptor instead.
 func (*TrialBucket) Descriptor() ([]byte, []int) {
-	return file_weir_v1_feedback_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_feedback_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TrialBucket) GetKeys() uint64 {
@@ -1350,7 +1725,7 @@ const file_weir_v1_feedback_proto_rawDesc = "" +
 	"\x04done\x18\x06 \x01(\bR\x04done\x12=\n" +
 	"\vpredictions\x18\a \x03(\v2\x1b.weir.v1.VersionPredictionsR\vpredictions\x124\n" +
 	"\boutcomes\x18\b \x03(\v2\x18.weir.v1.RequestFeedbackR\boutcomes\x12\x1a\n" +
-	"\brejected\x18\t \x03(\x04R\brejected\"\xf2\x01\n" +
+	"\brejected\x18\t \x03(\x04R\brejected\"\x9f\x02\n" +
 	"\x12VersionPredictions\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x1e\n" +
@@ -1361,7 +1736,8 @@ const file_weir_v1_feedback_proto_rawDesc = "" +
 	"\brequests\x18\x05 \x03(\v2\x1b.weir.v1.RequestPredictionsR\brequests\x12\x18\n" +
 	"\adropped\x18\x06 \x01(\x04R\adropped\x12\x1f\n" +
 	"\vclass_names\x18\a \x03(\tR\n" +
-	"classNames\"\xb8\x01\n" +
+	"classNames\x12+\n" +
+	"\x11first_is_positive\x18\x80\x19 \x01(\bR\x0ffirstIsPositive\"\xb8\x01\n" +
 	"\x12RequestPredictions\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x06R\x02id\x12\x12\n" +
 	"\x04time\x18\x02 \x01(\x04R\x04time\x12\x16\n" +
@@ -1377,16 +1753,44 @@ const file_weir_v1_feedback_proto_rawDesc = "" +
 	"\x04name\x18\x04 \x01(\tR\x04name\x12\x14\n" +
 	"\x05label\x18\x05 \x01(\tR\x05label\x12\x14\n" +
 	"\x05value\x18\x06 \x01(\x01R\x05valueB\t\n" +
-	"\a_record\"\x89\x02\n" +
+	"\a_record\"\xb4\x02\n" +
 	"\bLiveSums\x12\x18\n" +
 	"\acreated\x18\x01 \x01(\x04R\acreated\x12;\n" +
 	"\bsegments\x18\x02 \x03(\v2\x1f.weir.v1.LiveSums.SegmentsEntryR\bsegments\x12\x14\n" +
 	"\x05every\x18\x03 \x01(\rR\x05every\x12&\n" +
 	"\x04open\x18\x04 \x01(\v2\x12.weir.v1.TrialNewsR\x04open\x12+\n" +
-	"\x06closed\x18\x05 \x01(\v2\x13.weir.v1.LiveTotalsR\x06closed\x1a;\n" +
+	"\x06closed\x18\x05 \x01(\v2\x13.weir.v1.LiveTotalsR\x06closed\x12)\n" +
+	"\x05stage\x18\x80\x19 \x01(\v2\x12.weir.v1.StageSumsR\x05stage\x1a;\n" +
 	"\rSegmentsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xf8\x01\n" +
+	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\"\xcf\x01\n" +
+	"\tStageSums\x12#\n" +
+	"\x03key\x18\x01 \x01(\v2\x11.weir.v1.StageKeyR\x03key\x12%\n" +
+	"\x04open\x18\x02 \x01(\v2\x11.weir.v1.LiveSumsR\x04open\x12.\n" +
+	"\acurrent\x18\x03 \x01(\v2\x14.weir.v1.LabeledSumsR\acurrent\x122\n" +
+	"\tcandidate\x18\x04 \x01(\v2\x14.weir.v1.LabeledSumsR\tcandidate\x12\x12\n" +
+	"\x04read\x18\x05 \x01(\x04R\x04read\"\xdc\x01\n" +
+	"\bStageKey\x12\x14\n" +
+	"\x05since\x18\x01 \x01(\x04R\x05since\x12\x16\n" +
+	"\x06window\x18\x02 \x01(\x04R\x06window\x12#\n" +
+	"\rcurrent_model\x18\x03 \x01(\tR\fcurrentModel\x12'\n" +
+	"\x0fcurrent_version\x18\x04 \x01(\x04R\x0ecurrentVersion\x12'\n" +
+	"\x0fcandidate_model\x18\x05 \x01(\tR\x0ecandidateModel\x12+\n" +
+	"\x11candidate_version\x18\x06 \x01(\x04R\x10candidateVersion\"\xe5\x01\n" +
+	"\vLabeledSums\x12-\n" +
+	"\blog_loss\x18\x01 \x01(\v2\x12.weir.v1.RatioSumsR\alogLoss\x12;\n" +
+	"\aclasses\x18\x02 \x03(\v2!.weir.v1.LabeledSums.ClassesEntryR\aclasses\x12\x1a\n" +
+	"\bpositive\x18\x03 \x01(\x06R\bpositive\x1aN\n" +
+	"\fClassesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x06R\x03key\x12(\n" +
+	"\x05value\x18\x02 \x01(\v2\x12.weir.v1.RatioSumsR\x05value:\x028\x01\"m\n" +
+	"\tRatioSums\x12\x14\n" +
+	"\x05count\x18\x01 \x01(\x04R\x05count\x12\f\n" +
+	"\x01x\x18\x02 \x01(\x01R\x01x\x12\f\n" +
+	"\x01y\x18\x03 \x01(\x01R\x01y\x12\x0e\n" +
+	"\x02xx\x18\x04 \x01(\x01R\x02xx\x12\x0e\n" +
+	"\x02xy\x18\x05 \x01(\x01R\x02xy\x12\x0e\n" +
+	"\x02yy\x18\x06 \x01(\x01R\x02yy\"\xf8\x01\n" +
 	"\n" +
 	"LiveTotals\x122\n" +
 	"\bversions\x18\x01 \x03(\v2\x16.weir.v1.VersionTotalsR\bversions\x12\x18\n" +
@@ -1396,7 +1800,7 @@ const file_weir_v1_feedback_proto_rawDesc = "" +
 	"\tduplicate\x18\x05 \x01(\x04R\tduplicate\x12\x1c\n" +
 	"\tmalformed\x18\x06 \x01(\x04R\tmalformed\x12\x18\n" +
 	"\adropped\x18\a \x01(\x04R\adropped\x12\x18\n" +
-	"\adamaged\x18\b \x01(\x04R\adamaged\"\x95\x03\n" +
+	"\adamaged\x18\b \x01(\x04R\adamaged\"\xb0\x04\n" +
 	"\rVersionTotals\x12\x14\n" +
 	"\x05model\x18\x01 \x01(\tR\x05model\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x1e\n" +
@@ -1407,7 +1811,12 @@ const file_weir_v1_feedback_proto_rawDesc = "" +
 	"\babsolute\x18\x05 \x01(\x01R\babsolute\x12\x18\n" +
 	"\asquared\x18\x06 \x01(\x01R\asquared\x12:\n" +
 	"\x06counts\x18\a \x03(\v2\".weir.v1.VersionTotals.CountsEntryR\x06counts\x124\n" +
-	"\x04sums\x18\b \x03(\v2 .weir.v1.VersionTotals.SumsEntryR\x04sums\x1a9\n" +
+	"\x04sums\x18\b \x03(\v2 .weir.v1.VersionTotals.SumsEntryR\x04sums\x12\x17\n" +
+	"\x06scored\x18\x80\x19 \x01(\x04R\x06scored\x12\x1a\n" +
+	"\blog_loss\x18\x81\x19 \x01(\x01R\alogLoss\x12\x1d\n" +
+	"\tpredicted\x18\x82\x19 \x01(\x01R\tpredicted\x12\x1d\n" +
+	"\tpositives\x18\x83\x19 \x01(\x04R\tpositives\x12&\n" +
+	"\x0epositive_class\x18\x84\x19 \x01(\tR\rpositiveClass\x1a9\n" +
 	"\vCountsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\x04R\x05value:\x028\x01\x1a7\n" +
@@ -1494,54 +1903,67 @@ func file_weir_v1_feedback_proto_rawDescGZIP() []byte {
 	return file_weir_v1_feedback_proto_rawDescData
 }
 
-var file_weir_v1_feedback_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_weir_v1_feedback_proto_msgTypes = make([]protoimpl.MessageInfo, 24)
 var file_weir_v1_feedback_proto_goTypes = []any{
 	(*TrialNews)(nil),          // 0: weir.v1.TrialNews
 	(*VersionPredictions)(nil), // 1: weir.v1.VersionPredictions
 	(*RequestPredictions)(nil), // 2: weir.v1.RequestPredictions
 	(*RequestFeedback)(nil),    // 3: weir.v1.RequestFeedback
 	(*LiveSums)(nil),           // 4: weir.v1.LiveSums
-	(*LiveTotals)(nil),         // 5: weir.v1.LiveTotals
-	(*VersionTotals)(nil),      // 6: weir.v1.VersionTotals
-	(*KeysAnswered)(nil),       // 7: weir.v1.KeysAnswered
-	(*KeyFeedback)(nil),        // 8: weir.v1.KeyFeedback
-	(*AnswersCompared)(nil),    // 9: weir.v1.AnswersCompared
-	(*TrialSums)(nil),          // 10: weir.v1.TrialSums
-	(*TrialSide)(nil),          // 11: weir.v1.TrialSide
-	(*TrialBucket)(nil),        // 12: weir.v1.TrialBucket
-	nil,                        // 13: weir.v1.LiveSums.SegmentsEntry
-	nil,                        // 14: weir.v1.VersionTotals.CountsEntry
-	nil,                        // 15: weir.v1.VersionTotals.SumsEntry
-	nil,                        // 16: weir.v1.KeyFeedback.ValuesEntry
-	nil,                        // 17: weir.v1.TrialSums.SegmentsEntry
-	nil,                        // 18: weir.v1.TrialSums.NodesEntry
+	(*StageSums)(nil),          // 5: weir.v1.StageSums
+	(*StageKey)(nil),           // 6: weir.v1.StageKey
+	(*LabeledSums)(nil),        // 7: weir.v1.LabeledSums
+	(*RatioSums)(nil),          // 8: weir.v1.RatioSums
+	(*LiveTotals)(nil),         // 9: weir.v1.LiveTotals
+	(*VersionTotals)(nil),      // 10: weir.v1.VersionTotals
+	(*KeysAnswered)(nil),       // 11: weir.v1.KeysAnswered
+	(*KeyFeedback)(nil),        // 12: weir.v1.KeyFeedback
+	(*AnswersCompared)(nil),    // 13: weir.v1.AnswersCompared
+	(*TrialSums)(nil),          // 14: weir.v1.TrialSums
+	(*TrialSide)(nil),          // 15: weir.v1.TrialSide
+	(*TrialBucket)(nil),        // 16: weir.v1.TrialBucket
+	nil,                        // 17: weir.v1.LiveSums.SegmentsEntry
+	nil,                        // 18: weir.v1.LabeledSums.ClassesEntry
+	nil,                        // 19: weir.v1.VersionTotals.CountsEntry
+	nil,                        // 20: weir.v1.VersionTotals.SumsEntry
+	nil,                        // 21: weir.v1.KeyFeedback.ValuesEntry
+	nil,                        // 22: weir.v1.TrialSums.SegmentsEntry
+	nil,                        // 23: weir.v1.TrialSums.NodesEntry
 }
 var file_weir_v1_feedback_proto_depIdxs = []int32{
-	7,  // 0: weir.v1.TrialNews.answered:type_name -> weir.v1.KeysAnswered
-	8,  // 1: weir.v1.TrialNews.feedback:type_name -> weir.v1.KeyFeedback
-	9,  // 2: weir.v1.TrialNews.compared:type_name -> weir.v1.AnswersCompared
+	11, // 0: weir.v1.TrialNews.answered:type_name -> weir.v1.KeysAnswered
+	12, // 1: weir.v1.TrialNews.feedback:type_name -> weir.v1.KeyFeedback
+	13, // 2: weir.v1.TrialNews.compared:type_name -> weir.v1.AnswersCompared
 	1,  // 3: weir.v1.TrialNews.predictions:type_name -> weir.v1.VersionPredictions
 	3,  // 4: weir.v1.TrialNews.outcomes:type_name -> weir.v1.RequestFeedback
 	2,  // 5: weir.v1.VersionPredictions.requests:type_name -> weir.v1.RequestPredictions
-	13, // 6: weir.v1.LiveSums.segments:type_name -> weir.v1.LiveSums.SegmentsEntry
+	17, // 6: weir.v1.LiveSums.segments:type_name -> weir.v1.LiveSums.SegmentsEntry
 	0,  // 7: weir.v1.LiveSums.open:type_name -> weir.v1.TrialNews
-	5,  // 8: weir.v1.LiveSums.closed:type_name -> weir.v1.LiveTotals
-	6,  // 9: weir.v1.LiveTotals.versions:type_name -> weir.v1.VersionTotals
-	14, // 10: weir.v1.VersionTotals.counts:type_name -> weir.v1.VersionTotals.CountsEntry
-	15, // 11: weir.v1.VersionTotals.sums:type_name -> weir.v1.VersionTotals.SumsEntry
-	16, // 12: weir.v1.KeyFeedback.values:type_name -> weir.v1.KeyFeedback.ValuesEntry
-	17, // 13: weir.v1.TrialSums.segments:type_name -> weir.v1.TrialSums.SegmentsEntry
-	11, // 14: weir.v1.TrialSums.control:type_name -> weir.v1.TrialSide
-	11, // 15: weir.v1.TrialSums.treatment:type_name -> weir.v1.TrialSide
-	8,  // 16: weir.v1.TrialSums.feedback:type_name -> weir.v1.KeyFeedback
-	9,  // 17: weir.v1.TrialSums.compared:type_name -> weir.v1.AnswersCompared
-	18, // 18: weir.v1.TrialSums.nodes:type_name -> weir.v1.TrialSums.NodesEntry
-	12, // 19: weir.v1.TrialSide.buckets:type_name -> weir.v1.TrialBucket
-	20, // [20:20] is the sub-list for method output_type
-	20, // [20:20] is the sub-list for method input_type
-	20, // [20:20] is the sub-list for extension type_name
-	20, // [20:20] is the sub-list for extension extendee
-	0,  // [0:20] is the sub-list for field type_name
+	9,  // 8: weir.v1.LiveSums.closed:type_name -> weir.v1.LiveTotals
+	5,  // 9: weir.v1.LiveSums.stage:type_name -> weir.v1.StageSums
+	6,  // 10: weir.v1.StageSums.key:type_name -> weir.v1.StageKey
+	4,  // 11: weir.v1.StageSums.open:type_name -> weir.v1.LiveSums
+	7,  // 12: weir.v1.StageSums.current:type_name -> weir.v1.LabeledSums
+	7,  // 13: weir.v1.StageSums.candidate:type_name -> weir.v1.LabeledSums
+	8,  // 14: weir.v1.LabeledSums.log_loss:type_name -> weir.v1.RatioSums
+	18, // 15: weir.v1.LabeledSums.classes:type_name -> weir.v1.LabeledSums.ClassesEntry
+	10, // 16: weir.v1.LiveTotals.versions:type_name -> weir.v1.VersionTotals
+	19, // 17: weir.v1.VersionTotals.counts:type_name -> weir.v1.VersionTotals.CountsEntry
+	20, // 18: weir.v1.VersionTotals.sums:type_name -> weir.v1.VersionTotals.SumsEntry
+	21, // 19: weir.v1.KeyFeedback.values:type_name -> weir.v1.KeyFeedback.ValuesEntry
+	22, // 20: weir.v1.TrialSums.segments:type_name -> weir.v1.TrialSums.SegmentsEntry
+	15, // 21: weir.v1.TrialSums.control:type_name -> weir.v1.TrialSide
+	15, // 22: weir.v1.TrialSums.treatment:type_name -> weir.v1.TrialSide
+	12, // 23: weir.v1.TrialSums.feedback:type_name -> weir.v1.KeyFeedback
+	13, // 24: weir.v1.TrialSums.compared:type_name -> weir.v1.AnswersCompared
+	23, // 25: weir.v1.TrialSums.nodes:type_name -> weir.v1.TrialSums.NodesEntry
+	16, // 26: weir.v1.TrialSide.buckets:type_name -> weir.v1.TrialBucket
+	8,  // 27: weir.v1.LabeledSums.ClassesEntry.value:type_name -> weir.v1.RatioSums
+	28, // [28:28] is the sub-list for method output_type
+	28, // [28:28] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_feedback_proto_init() }
@@ -1556,7 +1978,7 @@ func file_weir_v1_feedback_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_feedback_proto_rawDesc), len(file_weir_v1_feedback_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   19,
+			NumMessages:   24,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

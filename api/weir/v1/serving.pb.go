@@ -669,8 +669,10 @@ type Layout struct {
 	// Number of leading inputs that may be sent as one tensor.
 	Numbers uint32 `protobuf:"varint,2,opt,name=numbers,proto3" json:"numbers,omitempty"`
 	// The name of that tensor besides "features"; may be empty.
-	Matrix        string   `protobuf:"bytes,3,opt,name=matrix,proto3" json:"matrix,omitempty"`
-	Classes       []string `protobuf:"bytes,4,rep,name=classes,proto3" json:"classes,omitempty"`
+	Matrix  string   `protobuf:"bytes,3,opt,name=matrix,proto3" json:"matrix,omitempty"`
+	Classes []string `protobuf:"bytes,4,rep,name=classes,proto3" json:"classes,omitempty"`
+	// The inputs that the version does not read. They keep their positions, and their values are discarded.
+	Dropped       []*DroppedInput `protobuf:"bytes,3200,rep,name=dropped,proto3" json:"dropped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -733,6 +735,83 @@ func (x *Layout) GetClasses() []string {
 	return nil
 }
 
+func (x *Layout) GetDropped() []*DroppedInput {
+	if x != nil {
+		return x.Dropped
+	}
+	return nil
+}
+
+// DroppedInput describes an input as the last version that read it did.
+type DroppedInput struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Name     string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Datatype string                 `protobuf:"bytes,2,opt,name=datatype,proto3" json:"datatype,omitempty"`
+	// The shape for one record.
+	Shape         []int64 `protobuf:"varint,3,rep,packed,name=shape,proto3" json:"shape,omitempty"`
+	Kind          string  `protobuf:"bytes,4,opt,name=kind,proto3" json:"kind,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DroppedInput) Reset() {
+	*x = DroppedInput{}
+	mi := &file_weir_v1_serving_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DroppedInput) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DroppedInput) ProtoMessage() {}
+
+func (x *DroppedInput) ProtoReflect() protoreflect.Message {
+	mi := &file_weir_v1_serving_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DroppedInput.ProtoReflect.Descriptor instead.
+func (*DroppedInput) Descriptor() ([]byte, []int) {
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *DroppedInput) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *DroppedInput) GetDatatype() string {
+	if x != nil {
+		return x.Datatype
+	}
+	return ""
+}
+
+func (x *DroppedInput) GetShape() []int64 {
+	if x != nil {
+		return x.Shape
+	}
+	return nil
+}
+
+func (x *DroppedInput) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
 type ServedModel struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -748,7 +827,7 @@ type ServedModel struct {
 
 func (x *ServedModel) Reset() {
 	*x = ServedModel{}
-	mi := &file_weir_v1_serving_proto_msgTypes[7]
+	mi := &file_weir_v1_serving_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -760,7 +839,7 @@ func (x *ServedModel) String() string {
 func (*ServedModel) ProtoMessage() {}
 
 func (x *ServedModel) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[7]
+	mi := &file_weir_v1_serving_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -773,7 +852,7 @@ func (x *ServedModel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServedModel.ProtoReflect.Descriptor instead.
 func (*ServedModel) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{7}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ServedModel) GetName() string {
@@ -841,7 +920,7 @@ type Trial struct {
 
 func (x *Trial) Reset() {
 	*x = Trial{}
-	mi := &file_weir_v1_serving_proto_msgTypes[8]
+	mi := &file_weir_v1_serving_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -853,7 +932,7 @@ func (x *Trial) String() string {
 func (*Trial) ProtoMessage() {}
 
 func (x *Trial) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[8]
+	mi := &file_weir_v1_serving_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -866,7 +945,7 @@ func (x *Trial) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Trial.ProtoReflect.Descriptor instead.
 func (*Trial) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{8}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Trial) GetId() string {
@@ -988,7 +1067,7 @@ type Pool struct {
 
 func (x *Pool) Reset() {
 	*x = Pool{}
-	mi := &file_weir_v1_serving_proto_msgTypes[9]
+	mi := &file_weir_v1_serving_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1000,7 +1079,7 @@ func (x *Pool) String() string {
 func (*Pool) ProtoMessage() {}
 
 func (x *Pool) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[9]
+	mi := &file_weir_v1_serving_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1013,7 +1092,7 @@ func (x *Pool) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Pool.ProtoReflect.Descriptor instead.
 func (*Pool) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{9}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Pool) GetName() string {
@@ -1053,7 +1132,7 @@ type ServingProcess struct {
 
 func (x *ServingProcess) Reset() {
 	*x = ServingProcess{}
-	mi := &file_weir_v1_serving_proto_msgTypes[10]
+	mi := &file_weir_v1_serving_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1065,7 +1144,7 @@ func (x *ServingProcess) String() string {
 func (*ServingProcess) ProtoMessage() {}
 
 func (x *ServingProcess) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[10]
+	mi := &file_weir_v1_serving_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1078,7 +1157,7 @@ func (x *ServingProcess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServingProcess.ProtoReflect.Descriptor instead.
 func (*ServingProcess) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{10}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ServingProcess) GetTaskId() string {
@@ -1136,7 +1215,7 @@ type HeldModels struct {
 
 func (x *HeldModels) Reset() {
 	*x = HeldModels{}
-	mi := &file_weir_v1_serving_proto_msgTypes[11]
+	mi := &file_weir_v1_serving_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1148,7 +1227,7 @@ func (x *HeldModels) String() string {
 func (*HeldModels) ProtoMessage() {}
 
 func (x *HeldModels) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[11]
+	mi := &file_weir_v1_serving_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1161,7 +1240,7 @@ func (x *HeldModels) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldModels.ProtoReflect.Descriptor instead.
 func (*HeldModels) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{11}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *HeldModels) GetModels() []*HeldModel {
@@ -1220,7 +1299,7 @@ type HeldModel struct {
 
 func (x *HeldModel) Reset() {
 	*x = HeldModel{}
-	mi := &file_weir_v1_serving_proto_msgTypes[12]
+	mi := &file_weir_v1_serving_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1232,7 +1311,7 @@ func (x *HeldModel) String() string {
 func (*HeldModel) ProtoMessage() {}
 
 func (x *HeldModel) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[12]
+	mi := &file_weir_v1_serving_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1245,7 +1324,7 @@ func (x *HeldModel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldModel.ProtoReflect.Descriptor instead.
 func (*HeldModel) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{12}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *HeldModel) GetDeployment() string {
@@ -1284,7 +1363,7 @@ type Measures struct {
 
 func (x *Measures) Reset() {
 	*x = Measures{}
-	mi := &file_weir_v1_serving_proto_msgTypes[13]
+	mi := &file_weir_v1_serving_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1296,7 +1375,7 @@ func (x *Measures) String() string {
 func (*Measures) ProtoMessage() {}
 
 func (x *Measures) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[13]
+	mi := &file_weir_v1_serving_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1309,7 +1388,7 @@ func (x *Measures) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Measures.ProtoReflect.Descriptor instead.
 func (*Measures) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{13}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Measures) GetMetrics() map[string]string {
@@ -1346,7 +1425,7 @@ type DriftSettings struct {
 
 func (x *DriftSettings) Reset() {
 	*x = DriftSettings{}
-	mi := &file_weir_v1_serving_proto_msgTypes[14]
+	mi := &file_weir_v1_serving_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1358,7 +1437,7 @@ func (x *DriftSettings) String() string {
 func (*DriftSettings) ProtoMessage() {}
 
 func (x *DriftSettings) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[14]
+	mi := &file_weir_v1_serving_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1371,7 +1450,7 @@ func (x *DriftSettings) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DriftSettings.ProtoReflect.Descriptor instead.
 func (*DriftSettings) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{14}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *DriftSettings) GetThresholds() map[string]float64 {
@@ -1402,7 +1481,7 @@ type RuntimeExit struct {
 
 func (x *RuntimeExit) Reset() {
 	*x = RuntimeExit{}
-	mi := &file_weir_v1_serving_proto_msgTypes[15]
+	mi := &file_weir_v1_serving_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1414,7 +1493,7 @@ func (x *RuntimeExit) String() string {
 func (*RuntimeExit) ProtoMessage() {}
 
 func (x *RuntimeExit) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[15]
+	mi := &file_weir_v1_serving_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1427,7 +1506,7 @@ func (x *RuntimeExit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RuntimeExit.ProtoReflect.Descriptor instead.
 func (*RuntimeExit) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{15}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RuntimeExit) GetDeployment() string {
@@ -1475,7 +1554,7 @@ type HeldStatus struct {
 
 func (x *HeldStatus) Reset() {
 	*x = HeldStatus{}
-	mi := &file_weir_v1_serving_proto_msgTypes[16]
+	mi := &file_weir_v1_serving_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1487,7 +1566,7 @@ func (x *HeldStatus) String() string {
 func (*HeldStatus) ProtoMessage() {}
 
 func (x *HeldStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[16]
+	mi := &file_weir_v1_serving_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1500,7 +1579,7 @@ func (x *HeldStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldStatus.ProtoReflect.Descriptor instead.
 func (*HeldStatus) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{16}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *HeldStatus) GetDeployment() string {
@@ -1580,7 +1659,7 @@ type ServingLoad struct {
 
 func (x *ServingLoad) Reset() {
 	*x = ServingLoad{}
-	mi := &file_weir_v1_serving_proto_msgTypes[17]
+	mi := &file_weir_v1_serving_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1592,7 +1671,7 @@ func (x *ServingLoad) String() string {
 func (*ServingLoad) ProtoMessage() {}
 
 func (x *ServingLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[17]
+	mi := &file_weir_v1_serving_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1605,7 +1684,7 @@ func (x *ServingLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServingLoad.ProtoReflect.Descriptor instead.
 func (*ServingLoad) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{17}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *ServingLoad) GetMilliseconds() uint64 {
@@ -1640,7 +1719,7 @@ type OverflowLoad struct {
 
 func (x *OverflowLoad) Reset() {
 	*x = OverflowLoad{}
-	mi := &file_weir_v1_serving_proto_msgTypes[18]
+	mi := &file_weir_v1_serving_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1652,7 +1731,7 @@ func (x *OverflowLoad) String() string {
 func (*OverflowLoad) ProtoMessage() {}
 
 func (x *OverflowLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[18]
+	mi := &file_weir_v1_serving_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1665,7 +1744,7 @@ func (x *OverflowLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OverflowLoad.ProtoReflect.Descriptor instead.
 func (*OverflowLoad) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{18}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *OverflowLoad) GetMemoryBytes() uint64 {
@@ -1694,7 +1773,7 @@ type DeploymentLoad struct {
 
 func (x *DeploymentLoad) Reset() {
 	*x = DeploymentLoad{}
-	mi := &file_weir_v1_serving_proto_msgTypes[19]
+	mi := &file_weir_v1_serving_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1706,7 +1785,7 @@ func (x *DeploymentLoad) String() string {
 func (*DeploymentLoad) ProtoMessage() {}
 
 func (x *DeploymentLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[19]
+	mi := &file_weir_v1_serving_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1719,7 +1798,7 @@ func (x *DeploymentLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeploymentLoad.ProtoReflect.Descriptor instead.
 func (*DeploymentLoad) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{19}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *DeploymentLoad) GetName() string {
@@ -1787,7 +1866,7 @@ type VersionLoad struct {
 
 func (x *VersionLoad) Reset() {
 	*x = VersionLoad{}
-	mi := &file_weir_v1_serving_proto_msgTypes[20]
+	mi := &file_weir_v1_serving_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1799,7 +1878,7 @@ func (x *VersionLoad) String() string {
 func (*VersionLoad) ProtoMessage() {}
 
 func (x *VersionLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[20]
+	mi := &file_weir_v1_serving_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1812,7 +1891,7 @@ func (x *VersionLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionLoad.ProtoReflect.Descriptor instead.
 func (*VersionLoad) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{20}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *VersionLoad) GetVersion() uint64 {
@@ -1891,7 +1970,7 @@ type Rejection struct {
 
 func (x *Rejection) Reset() {
 	*x = Rejection{}
-	mi := &file_weir_v1_serving_proto_msgTypes[21]
+	mi := &file_weir_v1_serving_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1903,7 +1982,7 @@ func (x *Rejection) String() string {
 func (*Rejection) ProtoMessage() {}
 
 func (x *Rejection) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[21]
+	mi := &file_weir_v1_serving_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1916,7 +1995,7 @@ func (x *Rejection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rejection.ProtoReflect.Descriptor instead.
 func (*Rejection) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{21}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Rejection) GetStatus() uint32 {
@@ -1952,7 +2031,7 @@ type RoutesApplied struct {
 
 func (x *RoutesApplied) Reset() {
 	*x = RoutesApplied{}
-	mi := &file_weir_v1_serving_proto_msgTypes[22]
+	mi := &file_weir_v1_serving_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1964,7 +2043,7 @@ func (x *RoutesApplied) String() string {
 func (*RoutesApplied) ProtoMessage() {}
 
 func (x *RoutesApplied) ProtoReflect() protoreflect.Message {
-	mi := &file_weir_v1_serving_proto_msgTypes[22]
+	mi := &file_weir_v1_serving_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1977,7 +2056,7 @@ func (x *RoutesApplied) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RoutesApplied.ProtoReflect.Descriptor instead.
 func (*RoutesApplied) Descriptor() ([]byte, []int) {
-	return file_weir_v1_serving_proto_rawDescGZIP(), []int{22}
+	return file_weir_v1_serving_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RoutesApplied) GetIndex() uint64 {
@@ -2052,12 +2131,18 @@ const file_weir_v1_serving_proto_rawDesc = "" +
 	" \x01(\bR\n" +
 	"undeployed\x12\x1d\n" +
 	"\n" +
-	"no_program\x18\v \x01(\bR\tnoProgram\"l\n" +
+	"no_program\x18\v \x01(\bR\tnoProgram\"\x9e\x01\n" +
 	"\x06Layout\x12\x16\n" +
 	"\x06inputs\x18\x01 \x03(\tR\x06inputs\x12\x18\n" +
 	"\anumbers\x18\x02 \x01(\rR\anumbers\x12\x16\n" +
 	"\x06matrix\x18\x03 \x01(\tR\x06matrix\x12\x18\n" +
-	"\aclasses\x18\x04 \x03(\tR\aclasses\"\xe5\x01\n" +
+	"\aclasses\x18\x04 \x03(\tR\aclasses\x120\n" +
+	"\adropped\x18\x80\x19 \x03(\v2\x15.weir.v1.DroppedInputR\adropped\"h\n" +
+	"\fDroppedInput\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
+	"\bdatatype\x18\x02 \x01(\tR\bdatatype\x12\x14\n" +
+	"\x05shape\x18\x03 \x03(\x03R\x05shape\x12\x12\n" +
+	"\x04kind\x18\x04 \x01(\tR\x04kind\"\xe5\x01\n" +
 	"\vServedModel\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x122\n" +
 	"\bversions\x18\x02 \x03(\v2\x16.weir.v1.ServedVersionR\bversions\x12;\n" +
@@ -2187,7 +2272,7 @@ func file_weir_v1_serving_proto_rawDescGZIP() []byte {
 	return file_weir_v1_serving_proto_rawDescData
 }
 
-var file_weir_v1_serving_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_weir_v1_serving_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_weir_v1_serving_proto_goTypes = []any{
 	(*Routes)(nil),                // 0: weir.v1.Routes
 	(*Doors)(nil),                 // 1: weir.v1.Doors
@@ -2196,65 +2281,67 @@ var file_weir_v1_serving_proto_goTypes = []any{
 	(*Route)(nil),                 // 4: weir.v1.Route
 	(*ServedVersion)(nil),         // 5: weir.v1.ServedVersion
 	(*Layout)(nil),                // 6: weir.v1.Layout
-	(*ServedModel)(nil),           // 7: weir.v1.ServedModel
-	(*Trial)(nil),                 // 8: weir.v1.Trial
-	(*Pool)(nil),                  // 9: weir.v1.Pool
-	(*ServingProcess)(nil),        // 10: weir.v1.ServingProcess
-	(*HeldModels)(nil),            // 11: weir.v1.HeldModels
-	(*HeldModel)(nil),             // 12: weir.v1.HeldModel
-	(*Measures)(nil),              // 13: weir.v1.Measures
-	(*DriftSettings)(nil),         // 14: weir.v1.DriftSettings
-	(*RuntimeExit)(nil),           // 15: weir.v1.RuntimeExit
-	(*HeldStatus)(nil),            // 16: weir.v1.HeldStatus
-	(*ServingLoad)(nil),           // 17: weir.v1.ServingLoad
-	(*OverflowLoad)(nil),          // 18: weir.v1.OverflowLoad
-	(*DeploymentLoad)(nil),        // 19: weir.v1.DeploymentLoad
-	(*VersionLoad)(nil),           // 20: weir.v1.VersionLoad
-	(*Rejection)(nil),             // 21: weir.v1.Rejection
-	(*RoutesApplied)(nil),         // 22: weir.v1.RoutesApplied
-	nil,                           // 23: weir.v1.ServedModel.AliasesEntry
-	nil,                           // 24: weir.v1.Measures.MetricsEntry
-	nil,                           // 25: weir.v1.DriftSettings.ThresholdsEntry
-	(*timestamppb.Timestamp)(nil), // 26: google.protobuf.Timestamp
-	(*LabelWindow)(nil),           // 27: weir.v1.LabelWindow
+	(*DroppedInput)(nil),          // 7: weir.v1.DroppedInput
+	(*ServedModel)(nil),           // 8: weir.v1.ServedModel
+	(*Trial)(nil),                 // 9: weir.v1.Trial
+	(*Pool)(nil),                  // 10: weir.v1.Pool
+	(*ServingProcess)(nil),        // 11: weir.v1.ServingProcess
+	(*HeldModels)(nil),            // 12: weir.v1.HeldModels
+	(*HeldModel)(nil),             // 13: weir.v1.HeldModel
+	(*Measures)(nil),              // 14: weir.v1.Measures
+	(*DriftSettings)(nil),         // 15: weir.v1.DriftSettings
+	(*RuntimeExit)(nil),           // 16: weir.v1.RuntimeExit
+	(*HeldStatus)(nil),            // 17: weir.v1.HeldStatus
+	(*ServingLoad)(nil),           // 18: weir.v1.ServingLoad
+	(*OverflowLoad)(nil),          // 19: weir.v1.OverflowLoad
+	(*DeploymentLoad)(nil),        // 20: weir.v1.DeploymentLoad
+	(*VersionLoad)(nil),           // 21: weir.v1.VersionLoad
+	(*Rejection)(nil),             // 22: weir.v1.Rejection
+	(*RoutesApplied)(nil),         // 23: weir.v1.RoutesApplied
+	nil,                           // 24: weir.v1.ServedModel.AliasesEntry
+	nil,                           // 25: weir.v1.Measures.MetricsEntry
+	nil,                           // 26: weir.v1.DriftSettings.ThresholdsEntry
+	(*timestamppb.Timestamp)(nil), // 27: google.protobuf.Timestamp
+	(*LabelWindow)(nil),           // 28: weir.v1.LabelWindow
 }
 var file_weir_v1_serving_proto_depIdxs = []int32{
 	3,  // 0: weir.v1.Routes.gone:type_name -> weir.v1.RoutesGone
 	4,  // 1: weir.v1.Routes.routes:type_name -> weir.v1.Route
-	9,  // 2: weir.v1.Routes.pools:type_name -> weir.v1.Pool
-	7,  // 3: weir.v1.Routes.models:type_name -> weir.v1.ServedModel
+	10, // 2: weir.v1.Routes.pools:type_name -> weir.v1.Pool
+	8,  // 3: weir.v1.Routes.models:type_name -> weir.v1.ServedModel
 	1,  // 4: weir.v1.Routes.doors:type_name -> weir.v1.Doors
 	2,  // 5: weir.v1.Doors.visitors:type_name -> weir.v1.Visitor
-	26, // 6: weir.v1.Visitor.expires_at:type_name -> google.protobuf.Timestamp
+	27, // 6: weir.v1.Visitor.expires_at:type_name -> google.protobuf.Timestamp
 	5,  // 7: weir.v1.Route.version:type_name -> weir.v1.ServedVersion
-	8,  // 8: weir.v1.Route.trial:type_name -> weir.v1.Trial
+	9,  // 8: weir.v1.Route.trial:type_name -> weir.v1.Trial
 	5,  // 9: weir.v1.Route.previous:type_name -> weir.v1.ServedVersion
-	27, // 10: weir.v1.Route.labels:type_name -> weir.v1.LabelWindow
+	28, // 10: weir.v1.Route.labels:type_name -> weir.v1.LabelWindow
 	6,  // 11: weir.v1.ServedVersion.layout:type_name -> weir.v1.Layout
-	5,  // 12: weir.v1.ServedModel.versions:type_name -> weir.v1.ServedVersion
-	23, // 13: weir.v1.ServedModel.aliases:type_name -> weir.v1.ServedModel.AliasesEntry
-	5,  // 14: weir.v1.Trial.version:type_name -> weir.v1.ServedVersion
-	26, // 15: weir.v1.Trial.started_at:type_name -> google.protobuf.Timestamp
-	26, // 16: weir.v1.Trial.share_at:type_name -> google.protobuf.Timestamp
-	5,  // 17: weir.v1.Trial.next:type_name -> weir.v1.ServedVersion
-	5,  // 18: weir.v1.Trial.previous:type_name -> weir.v1.ServedVersion
-	10, // 19: weir.v1.Pool.processes:type_name -> weir.v1.ServingProcess
-	12, // 20: weir.v1.HeldModels.models:type_name -> weir.v1.HeldModel
-	10, // 21: weir.v1.HeldModels.peers:type_name -> weir.v1.ServingProcess
-	5,  // 22: weir.v1.HeldModel.versions:type_name -> weir.v1.ServedVersion
-	13, // 23: weir.v1.HeldModel.measures:type_name -> weir.v1.Measures
-	24, // 24: weir.v1.Measures.metrics:type_name -> weir.v1.Measures.MetricsEntry
-	14, // 25: weir.v1.Measures.drift:type_name -> weir.v1.DriftSettings
-	25, // 26: weir.v1.DriftSettings.thresholds:type_name -> weir.v1.DriftSettings.ThresholdsEntry
-	19, // 27: weir.v1.ServingLoad.deployments:type_name -> weir.v1.DeploymentLoad
-	18, // 28: weir.v1.ServingLoad.overflow:type_name -> weir.v1.OverflowLoad
-	20, // 29: weir.v1.DeploymentLoad.versions:type_name -> weir.v1.VersionLoad
-	21, // 30: weir.v1.VersionLoad.rejections:type_name -> weir.v1.Rejection
-	31, // [31:31] is the sub-list for method output_type
-	31, // [31:31] is the sub-list for method input_type
-	31, // [31:31] is the sub-list for extension type_name
-	31, // [31:31] is the sub-list for extension extendee
-	0,  // [0:31] is the sub-list for field type_name
+	7,  // 12: weir.v1.Layout.dropped:type_name -> weir.v1.DroppedInput
+	5,  // 13: weir.v1.ServedModel.versions:type_name -> weir.v1.ServedVersion
+	24, // 14: weir.v1.ServedModel.aliases:type_name -> weir.v1.ServedModel.AliasesEntry
+	5,  // 15: weir.v1.Trial.version:type_name -> weir.v1.ServedVersion
+	27, // 16: weir.v1.Trial.started_at:type_name -> google.protobuf.Timestamp
+	27, // 17: weir.v1.Trial.share_at:type_name -> google.protobuf.Timestamp
+	5,  // 18: weir.v1.Trial.next:type_name -> weir.v1.ServedVersion
+	5,  // 19: weir.v1.Trial.previous:type_name -> weir.v1.ServedVersion
+	11, // 20: weir.v1.Pool.processes:type_name -> weir.v1.ServingProcess
+	13, // 21: weir.v1.HeldModels.models:type_name -> weir.v1.HeldModel
+	11, // 22: weir.v1.HeldModels.peers:type_name -> weir.v1.ServingProcess
+	5,  // 23: weir.v1.HeldModel.versions:type_name -> weir.v1.ServedVersion
+	14, // 24: weir.v1.HeldModel.measures:type_name -> weir.v1.Measures
+	25, // 25: weir.v1.Measures.metrics:type_name -> weir.v1.Measures.MetricsEntry
+	15, // 26: weir.v1.Measures.drift:type_name -> weir.v1.DriftSettings
+	26, // 27: weir.v1.DriftSettings.thresholds:type_name -> weir.v1.DriftSettings.ThresholdsEntry
+	20, // 28: weir.v1.ServingLoad.deployments:type_name -> weir.v1.DeploymentLoad
+	19, // 29: weir.v1.ServingLoad.overflow:type_name -> weir.v1.OverflowLoad
+	21, // 30: weir.v1.DeploymentLoad.versions:type_name -> weir.v1.VersionLoad
+	22, // 31: weir.v1.VersionLoad.rejections:type_name -> weir.v1.Rejection
+	32, // [32:32] is the sub-list for method output_type
+	32, // [32:32] is the sub-list for method input_type
+	32, // [32:32] is the sub-list for extension type_name
+	32, // [32:32] is the sub-list for extension extendee
+	0,  // [0:32] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_serving_proto_init() }
@@ -2269,7 +2356,7 @@ func file_weir_v1_serving_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_serving_proto_rawDesc), len(file_weir_v1_serving_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   26,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -2216,7 +2216,9 @@ type TaskHello struct {
 	// The task responds to pings.
 	Answers bool `protobuf:"varint,170,opt,name=answers,proto3" json:"answers,omitempty"`
 	// The serving process applies ServedVersion.layout. Those of release 48085094 do so without this field.
-	Layouts       bool `protobuf:"varint,1000,opt,name=layouts,proto3" json:"layouts,omitempty"`
+	Layouts bool `protobuf:"varint,1000,opt,name=layouts,proto3" json:"layouts,omitempty"`
+	// The serving process applies Layout.dropped.
+	DroppedInputs bool `protobuf:"varint,3200,opt,name=dropped_inputs,json=droppedInputs,proto3" json:"dropped_inputs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2317,6 +2319,13 @@ func (x *TaskHello) GetAnswers() bool {
 func (x *TaskHello) GetLayouts() bool {
 	if x != nil {
 		return x.Layouts
+	}
+	return false
+}
+
+func (x *TaskHello) GetDroppedInputs() bool {
+	if x != nil {
+		return x.DroppedInputs
 	}
 	return false
 }
@@ -3455,7 +3464,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x05fence\x18\x04 \x01(\v2\x0e.weir.v1.FenceR\x05fence\x12\x17\n" +
 	"\atask_id\x18\x05 \x01(\tR\x06taskId\x12\x12\n" +
 	"\x04lost\x18\x06 \x01(\tR\x04lost\x12\x13\n" +
-	"\x04full\x18\xa1\x01 \x01(\bR\x04full\"\x92\x02\n" +
+	"\x04full\x18\xa1\x01 \x01(\bR\x04full\"\xba\x02\n" +
 	"\tTaskHello\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12\x10\n" +
 	"\x03pid\x18\x02 \x01(\rR\x03pid\x12\x18\n" +
@@ -3466,7 +3475,8 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x06frames\x18\x14 \x01(\bR\x06frames\x12\x17\n" +
 	"\x06copies\x18\xa0\x01 \x01(\bR\x06copies\x12\x19\n" +
 	"\aanswers\x18\xaa\x01 \x01(\bR\aanswers\x12\x19\n" +
-	"\alayouts\x18\xe8\a \x01(\bR\alayouts\"\x92\x01\n" +
+	"\alayouts\x18\xe8\a \x01(\bR\alayouts\x12&\n" +
+	"\x0edropped_inputs\x18\x80\x19 \x01(\bR\rdroppedInputs\"\x92\x01\n" +
 	"\x0eCheckpointPart\x12\x1a\n" +
 	"\btraining\x18\x01 \x01(\tR\btraining\x12\x18\n" +
 	"\alineage\x18\x02 \x01(\rR\alineage\x12\x18\n" +

@@ -1927,7 +1927,13 @@ type LiveMetrics struct {
 	// Area under the ROC curve, for a model with two classes that both occur. It and classes cover at most 60 days.
 	Auc *float64 `protobuf:"fixed64,5,opt,name=auc,proto3,oneof" json:"auc,omitempty"`
 	// For a model with at most 20 classes.
-	Classes       []*LiveClass `protobuf:"bytes,6,rep,name=classes,proto3" json:"classes,omitempty"`
+	Classes []*LiveClass `protobuf:"bytes,6,rep,name=classes,proto3" json:"classes,omitempty"`
+	// Mean negative log probability of the label, for a model with two classes.
+	LogLoss *float64 `protobuf:"fixed64,3200,opt,name=log_loss,json=logLoss,proto3,oneof" json:"log_loss,omitempty"`
+	// Mean probability of positive_class, divided by its frequency among the labels. Unset if no label has that class.
+	Calibration *float64 `protobuf:"fixed64,3201,opt,name=calibration,proto3,oneof" json:"calibration,omitempty"`
+	// The class that calibration describes. In a comparison, it is the candidate's positive class for both versions.
+	PositiveClass *string `protobuf:"bytes,3202,opt,name=positive_class,json=positiveClass,proto3,oneof" json:"positive_class,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2002,6 +2008,27 @@ func (x *LiveMetrics) GetClasses() []*LiveClass {
 		return x.Classes
 	}
 	return nil
+}
+
+func (x *LiveMetrics) GetLogLoss() float64 {
+	if x != nil && x.LogLoss != nil {
+		return *x.LogLoss
+	}
+	return 0
+}
+
+func (x *LiveMetrics) GetCalibration() float64 {
+	if x != nil && x.Calibration != nil {
+		return *x.Calibration
+	}
+	return 0
+}
+
+func (x *LiveMetrics) GetPositiveClass() string {
+	if x != nil && x.PositiveClass != nil {
+		return *x.PositiveClass
+	}
+	return ""
 }
 
 var File_weir_v1_traffic_proto protoreflect.FileDescriptor
@@ -2209,18 +2236,24 @@ const file_weir_v1_traffic_proto_rawDesc = "" +
 	"\x06recall\x18\x04 \x01(\x01H\x01R\x06recall\x88\x01\x01B\f\n" +
 	"\n" +
 	"_precisionB\t\n" +
-	"\a_recall\"\xe3\x01\n" +
+	"\a_recall\"\x89\x03\n" +
 	"\vLiveMetrics\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x1f\n" +
 	"\baccuracy\x18\x02 \x01(\x01H\x00R\baccuracy\x88\x01\x01\x12\x15\n" +
 	"\x03mae\x18\x03 \x01(\x01H\x01R\x03mae\x88\x01\x01\x12\x17\n" +
 	"\x04rmse\x18\x04 \x01(\x01H\x02R\x04rmse\x88\x01\x01\x12\x15\n" +
 	"\x03auc\x18\x05 \x01(\x01H\x03R\x03auc\x88\x01\x01\x12,\n" +
-	"\aclasses\x18\x06 \x03(\v2\x12.weir.v1.LiveClassR\aclassesB\v\n" +
+	"\aclasses\x18\x06 \x03(\v2\x12.weir.v1.LiveClassR\aclasses\x12\x1f\n" +
+	"\blog_loss\x18\x80\x19 \x01(\x01H\x04R\alogLoss\x88\x01\x01\x12&\n" +
+	"\vcalibration\x18\x81\x19 \x01(\x01H\x05R\vcalibration\x88\x01\x01\x12+\n" +
+	"\x0epositive_class\x18\x82\x19 \x01(\tH\x06R\rpositiveClass\x88\x01\x01B\v\n" +
 	"\t_accuracyB\x06\n" +
 	"\x04_maeB\a\n" +
 	"\x05_rmseB\x06\n" +
-	"\x04_aucB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
+	"\x04_aucB\v\n" +
+	"\t_log_lossB\x0e\n" +
+	"\f_calibrationB\x11\n" +
+	"\x0f_positive_classB,Z*github.com/weir-ml/weir/api/weir/v1;weirv1b\x06proto3"
 
 var (
 	file_weir_v1_traffic_proto_rawDescOnce sync.Once

@@ -17,7 +17,6 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel/raw"
-	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -54,15 +53,6 @@ func Key(taskID string, purpose any) (string, error) {
 	}
 	sum := sha256.Sum256(content)
 	return Prefix(parts[0]+"/"+parts[1]) + hex.EncodeToString(sum[:16]), nil
-}
-
-// KeyOfAttempt is like Key, for an object that holds only for the task's attempt.
-func KeyOfAttempt(taskID, purpose string) (string, error) {
-	id, err := taskid.Parse(taskID)
-	if err != nil {
-		return "", err
-	}
-	return Key(taskID, []any{purpose, id.Attempt})
 }
 
 // Prefix returns the key prefix of all descriptions of a training job. training has the form "<run>/<step>".

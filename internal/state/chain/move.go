@@ -2,6 +2,7 @@ package chain
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -74,11 +75,10 @@ func (m Mover) TimeAfter(vs Versions, name Name, target *weirv1.ModelVersion) *t
 	return timestamppb.New(m.Time())
 }
 
-// IsStale reports whether something else has moved the name of the run's turn, which now has the version current (V17). A
+// IsStale reports whether something else has moved the name of a turn, which now has the version current (V17). A
 // fork may replace the result of the run that it has forked.
-func (m Mover) IsStale(turn *weirv1.Turn, current *weirv1.ModelVersion) bool {
-	isOriginal := m.Run.Fork != nil && current.GetRunId() == m.Run.Fork.Run
-	return current.GetVersion() != turn.Version && !isOriginal
+func IsStale(turn *weirv1.Turn, current *weirv1.ModelVersion) bool {
+	return current.GetVersion() != turn.Version && !slices.Contains(turn.Originals, current.GetRunId())
 }
 
 // TimeOfCommand returns the logical time of a move by a user's own command.

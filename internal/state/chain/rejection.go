@@ -30,7 +30,8 @@ func ReturnedBy(v *weirv1.ModelVersion, alias string) string {
 // Returning returns the version to which an alias returns when v is rejected, or 0 to remove the alias.
 func (vs Versions) Returning(v *weirv1.ModelVersion, alias string) uint64 {
 	for range vs { // An alias may have been moved in a circle.
-		if v = vs.Get(v.Displaced[alias]); v == nil || len(v.Rejections) == 0 {
+		v = vs.Get(v.Displaced[alias])
+		if v == nil || len(v.Rejections) == 0 {
 			return v.GetVersion()
 		}
 	}
@@ -75,6 +76,7 @@ func (vs Versions) Rejected(run *weirv1.Run, base *weirv1.ModelVersion, updates 
 				found = append(found, &weirv1.RejectedVersion{
 					Name: fmt.Sprintf("%s@%d", v.Model, v.Version), Prefix: v.Prefix, Predecessor: vs.Predecessor(v).GetPrefix(),
 					Rejection: &weirv1.VersionRejection{Deployment: rejection.Deployment, Data: rejection.Data}, Inherited: isInherited,
+					Choices: Choices(rejection.Deployment),
 				})
 			}
 		}

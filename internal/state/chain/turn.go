@@ -27,6 +27,11 @@ func Continues(run *weirv1.Run, model string) bool {
 	return slices.ContainsFunc(run.Turns, func(turn *weirv1.Turn) bool { return turn.Model == model })
 }
 
+// IsRepetition reports whether a run repeats the job of another one, as a fork does.
+func IsRepetition(run *weirv1.Run) bool {
+	return run.Fork != nil || slices.ContainsFunc(run.Turns, func(turn *weirv1.Turn) bool { return len(turn.Originals) > 0 })
+}
+
 // IsOpen reports whether a run may still move the name of its turn.
 func IsOpen(run *weirv1.Run, turn *weirv1.Turn) bool {
 	return turn != nil && slices.ContainsFunc(turn.Steps, func(name string) bool {

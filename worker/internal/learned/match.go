@@ -55,7 +55,8 @@ func (p *planner) matchLeading(reader Reader, files []int, want Sum) (found bool
 	var got Sum
 	leading := make(map[int]int)
 	for _, i := range files {
-		if leading[i] = min(p.Files[i].Records, want.Records-got.Records); leading[i] == 0 {
+		leading[i] = min(p.Files[i].Records, want.Records-got.Records)
+		if leading[i] == 0 {
 			break
 		}
 		sum, err := reader.Sum(i, leading[i])

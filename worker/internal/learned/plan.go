@@ -197,7 +197,8 @@ func (p *planner) matchRuns(files []int, lists ...[]File) error {
 	}
 	for _, set := range sets {
 		for _, known := range lists {
-			if set = p.unrecognized(set); len(set) == 0 {
+			set = p.unrecognized(set)
+			if len(set) == 0 {
 				break
 			}
 			if _, err := p.matchRun(set, known); err != nil {

@@ -100,7 +100,8 @@ func sumFiles(
 	for i, f := range data.Files {
 		digest := learned.DigestOf(f)
 		leading := min(counts[digest], f.Records)
-		if files[i] = known[digest]; files[i].Records == leading && files[i].Columns == columns {
+		files[i] = known[digest]
+		if files[i].Records == leading && files[i].Columns == columns {
 			continue
 		}
 		files[i] = learned.File{Digest: digest, Columns: columns}

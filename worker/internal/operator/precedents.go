@@ -11,7 +11,6 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/state/chain"
 	"github.com/weir-ml/weir/internal/training/warmstart"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/worker/internal/learned"
@@ -123,10 +122,11 @@ func (c *warmStartCheck) checkRejected(ctx context.Context, replayed []*learned.
 		} else if has, err := c.hasRecordsOf(ctx, version); err != nil {
 			return err
 		} else if !has && !isCumulative {
-			problem = fmt.Sprintf("the deployment %s has rolled back %s, and the data lacks the records that only that version has learned", deployment, version.Name)
+			problem = fmt.Sprintf("the deployment %s has rolled back %s, and the data lacks the records that only that version has learned",
+				deployment, version.Name)
 		}
 		if problem != "" {
-			return Permanent(fmt.Errorf("from: %s; %s, and then 'weir run retry %d'", problem, chain.Choices(deployment), c.precedents.Run))
+			return Permanent(fmt.Errorf("from: %s; %s, and then 'weir run retry %d'", problem, version.Choices, c.precedents.Run))
 		}
 	}
 	return nil
@@ -184,7 +184,8 @@ func (c *warmStartCheck) checkUnlearned(ctx context.Context, isCumulative bool) 
 		}
 		if len(data.Files) == 0 || slices.ContainsFunc(data.Files, isMissing) {
 			return Permanent(fmt.Errorf("from: run %d has failed, and the data lacks the records that it was to learn; "+
-				"run 'weir run retry %[1]d' to learn them, or 'weir run cancel %[1]d' to drop them, and then 'weir run retry %d'", failed.Number, c.precedents.Run))
+				"run 'weir run retry %[1]d' to learn them, or 'weir run cancel %[1]d' to drop them, and then 'weir run retry %d'",
+				failed.Number, c.precedents.Run))
 		}
 	}
 	return nil

@@ -43,7 +43,7 @@ func trainingRecords(ctx context.Context, step Step, t model.Trained, schema mod
 		f.Split = ""
 		base, err := trainingRecords(ctx, step, *t.Base, schema)
 		if errors.As(err, new(unknownRecords)) {
-			step.Notes.Notef("compare and evaluate recognize the training records of the model that this one continues only in this job's files, because %v", err)
+			step.Notes.Notef("compare and evaluate recognize the training records of the base model only in this job's files, because %v", err)
 			if slices.ContainsFunc(data.Files, func(f dataloader.File) bool { return f.Skip > 0 }) {
 				data = data.Without(make([]int, len(data.Files)))
 			}

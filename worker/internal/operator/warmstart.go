@@ -35,7 +35,7 @@ func CheckWarmStart(ctx context.Context, step Step, config workflow.TrainConfig)
 	if c.precedents == nil || config.Data.Stream != nil || (c.base.Prefix == "" && len(c.precedents.Unlearned) == 0) {
 		return nil
 	}
-	marker, err := modelspec.KeyOfAttempt(step.Spec.GetTaskId(), "checked")
+	marker, err := modelspec.Key(step.Spec.GetTaskId(), []any{"checked", c.precedents.Attempt})
 	if err != nil {
 		return err
 	}
@@ -139,7 +139,8 @@ func (c *warmStartCheck) plan(ctx context.Context) (learned.Result, error) {
 	}
 	earlier := make(map[string]learned.Reader)
 	readerOf := func(prefix string) (_ learned.Reader, err error) {
-		if keeper := (model.Trained{Prefix: prefix}); earlier[prefix] == nil {
+		if earlier[prefix] == nil {
+			keeper := model.Trained{Prefix: prefix}
 			if err = describeExported(ctx, c.step, &keeper); errors.Is(err, blob.ErrNotFound) {
 				return nil, nil
 			} else if err == nil {

@@ -95,7 +95,8 @@ func (h Handler) ListQueue(ctx context.Context, request *weirv1.ListQueueRequest
 	}
 	response := &weirv1.ListQueueResponse{Total: uint32(len(plan.Waiting))}
 	isHidden := func(team, user string) bool {
-		return (team != "" && !c.Teams().Has(team)) || (request.GetPerson() != "" && user != request.Person) || (request.GetTeam() != "" && team != request.Team)
+		isFiltered := (request.GetPerson() != "" && user != request.Person) || (request.GetTeam() != "" && team != request.Team)
+		return isFiltered || (team != "" && !c.Teams().Has(team))
 	}
 	c.View(func(m *state.Machine) {
 		response.Turns = slices.DeleteFunc(stateview.WaitingTurns(m), func(row *weirv1.QueuedGang) bool {

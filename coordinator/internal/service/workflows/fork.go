@@ -85,7 +85,7 @@ func (c *call) compileFork(ctx context.Context, request *weirv1.SubmitRunRequest
 		return nil, err
 	}
 	inheritTime(run, parent, request)
-	inheritContinuations(run, parent)
+	inheritChain(run, parent)
 	run.Fork = &weirv1.Fork{Run: parent.Id, Number: parent.Number, Step: trunk.Name, At: request.Fork.GetAt(), Publishes: request.Fork.GetPublish()}
 	// The checkpoint depends on the outputs of the earlier steps, so new code must not make them run again.
 	code := run.Code

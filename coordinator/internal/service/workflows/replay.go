@@ -18,6 +18,7 @@ import (
 	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/internal/state/chain"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -49,8 +50,10 @@ func (c *call) newReplay(ctx context.Context, parent *weirv1.Run, step *weirv1.S
 	run.Replaces = head.Version
 	var base model.Exported
 	if json.Unmarshal([]byte(run.Continuations["train"].Base), &base) == nil && base.Version > 0 { // It must not be removed meanwhile.
-		written := fmt.Sprintf("%s@%d", base.Name, base.Version)
-		run.Names = []*weirv1.NameUse{{Kind: access.KindModel, Name: base.Name, Version: base.Version, Written: written, Value: run.Continuations["train"].Base}}
+		run.Names = []*weirv1.NameUse{{
+			Kind: access.KindModel, Name: base.Name, Version: base.Version,
+			Written: fmt.Sprintf("%s@%d", base.Name, base.Version), Value: run.Continuations["train"].Base,
+		}}
 	}
 	if run.Id, err = lookup.NewRunID(); err != nil {
 		return nil, err
@@ -132,8 +135,11 @@ func (c *call) addReplayedFiles(ctx context.Context, run *weirv1.Run, replayed *
 	return err
 }
 
-// inheritContinuations lets a fork or a reproduction continue the models that its original continued in the end.
-func inheritContinuations(run, original *weirv1.Run) {
+// inheritChain lets a run that repeats the job of another one continue the models that the original continued in the end.
+func inheritChain(run, original *weirv1.Run) {
+	for _, turn := range run.Turns {
+		turn.Originals = append(slices.Clone(chain.TurnOn(original, turn.Model, turn.Alias).GetOriginals()), original.Id)
+	}
 	original = proto.CloneOf(original)
 	workflow.ForgetReplays(original, false)
 	run.Continuations = original.Continuations

@@ -156,8 +156,8 @@ func (c *call) compileFrom(ctx context.Context, request *weirv1.SubmitRunRequest
 			return nil, err
 		}
 	}
-	if request.GetAnew() {
-		inheritContinuations(run, fromRun)
+	if request.GetAnew() || (fromRun.Fork != nil && len(given.inputs) == 0) { // With other data, it must not replace the original.
+		inheritChain(run, fromRun)
 	}
 	var stale []string
 	if len(given.code) > 0 { // The caller expects the results of this code.
