@@ -65,7 +65,7 @@ func TestOnlyNamedSettingsChangeAndEachChangeIsRecorded(t *testing.T) {
 			}
 			if byStep {
 				entry := submit(id, stepDeploying(version, extra)) // Only its number deploys a version that was rolled back.
-				entry.GetSubmitRun().Names = []*weirv1.NameUse{{Kind: "model", Name: "price", Version: uint64(version), Written: fmt.Sprint("price@", version)}}
+				entry.GetSubmit().Names = []*weirv1.NameUse{{Kind: "model", Name: "price", Version: uint64(version), Written: fmt.Sprint("price@", version)}}
 				l.mustApply(t, entry)
 			} else {
 				l.mustApply(t, requestDeploying(d, version, extra))

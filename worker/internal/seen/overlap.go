@@ -16,44 +16,55 @@ type Overlap struct {
 	IsByFile bool
 }
 
-// Find looks for training records in a table, which is given as the fingerprints of each of its files. If the set is a sample,
-// only the records that it covers can remain.
+// Find looks for training records in a table, which is given as the fingerprints of each of its files. Files in which chance
+// explains the matches stay whole, because the records that match by chance are the most common ones. Of the other files, only
+// the records that the set covers and lacks remain.
 //
 // mayLackRecords means that the set may have only those records that downsampling kept. Leaving out just these would change the
 // shares of the classes, so Find leaves out the whole of each file that has some, if enough other records remain.
 func (s *Set) Find(files [][]uint64, mayLackRecords bool) Overlap {
 	table := s.Probe()
-	var byRecord, byFile []bool
-	matches, remaining := 0, 0
-	for _, fingerprints := range files {
-		file := table.Empty()
-		first := len(byRecord)
-		for _, fingerprint := range fingerprints {
-			file.Add(fingerprint)
-			isRare := table.Add(fingerprint)
-			if isRare {
-				matches++
-			}
-			byRecord = append(byRecord, isRare || !s.Covers(fingerprint))
-		}
-		isFileSeen := file.Overlap() > 0
-		for _, isSeen := range byRecord[first:] {
-			byFile = append(byFile, isSeen || isFileSeen)
-			if !isSeen && !isFileSeen {
-				remaining++
-			}
+	unsuspected := table.Empty()
+	isSuspect := make([]bool, len(files))
+	for i, fingerprints := range files {
+		table.addAll(fingerprints)
+		isSuspect[i] = table.Empty().addAll(fingerprints).Overlap() > 0
+		if !isSuspect[i] {
+			unsuspected.addAll(fingerprints)
 		}
 	}
 	o := Overlap{Count: table.Overlap(), IsEstimate: s.IsSample(), IsAllMatched: table.IsAllMatched()}
 	if o.Count == 0 {
 		return o
 	}
+	areOthersNew := unsuspected.Overlap() == 0 // Small files may show an overlap only together.
+	o.IsByFile = mayLackRecords && unsuspected.records >= MinUnseen
+	matches := 0
+	for i, fingerprints := range files {
+		isNew := !isSuspect[i] && areOthersNew
+		for _, fingerprint := range fingerprints {
+			isMatch := !isNew && s.isRare(fingerprint)
+			if isMatch {
+				matches++
+			}
+			o.LeaveOut = append(o.LeaveOut, isMatch || (!isNew && !s.Covers(fingerprint)) || (isSuspect[i] && o.IsByFile))
+		}
+	}
 	if !o.IsEstimate {
 		o.Count = matches
 	}
-	o.LeaveOut = byRecord
-	if mayLackRecords && remaining >= MinUnseen {
-		o.LeaveOut, o.IsByFile = byFile, true
-	}
 	return o
+}
+
+func (p *Probe) addAll(fingerprints []uint64) *Probe {
+	for _, fingerprint := range fingerprints {
+		p.Add(fingerprint)
+	}
+	return p
+}
+
+// isRare is the result of Probe.Add.
+func (s *Set) isRare(fingerprint uint64) bool {
+	count := s.count(fingerprint)
+	return count > 0 && count < frequent
 }

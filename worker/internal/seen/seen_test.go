@@ -128,7 +128,7 @@ func TestFindInASampleLeavesOnlyNewRecords(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	old, fresh := draw(r, 8000, 1e15), draw(r, 4000, 1e15)
 	set := build(old, 1100)
-	o := set.Find([][]uint64{old[:4000], fresh}, false)
+	o := set.Find([][]uint64{slices.Concat(old[:4000], fresh)}, false)
 	if !o.IsEstimate || o.Count < 3500 || o.Count > 4500 || slices.Contains(o.LeaveOut[:4000], false) {
 		t.Fatalf("%d records overlap, or a training record remains", o.Count)
 	}
@@ -139,6 +139,15 @@ func TestFindInASampleLeavesOnlyNewRecords(t *testing.T) {
 	}
 	if o := set.Find([][]uint64{fresh}, false); o.Count != 0 || o.LeaveOut != nil {
 		t.Errorf("%d new records overlap", o.Count)
+	}
+}
+
+func TestFindKeepsChanceMatchesInNewFiles(t *testing.T) {
+	r := rand.New(rand.NewPCG(3, 1))
+	old, fresh := draw(r, 8000, 40_000), draw(r, 4000, 40_000)
+	o := build(old, 0).Find([][]uint64{old[:4000], fresh}, false)
+	if o.Count != 4000 || slices.Contains(o.LeaveOut[4000:], true) {
+		t.Errorf("%d records overlap, or a new record is left out", o.Count)
 	}
 }
 
