@@ -196,7 +196,7 @@ func (c *warmStartCheck) replayCorrections(ctx context.Context, result learned.R
 	} else if err != nil {
 		return err
 	}
-	reason := fmt.Sprintf("the records of %s have changed, so the %s since then must run again",
+	reason := fmt.Sprintf("the records of %s have changed, so it replays %s",
 		humanize.List(result.Corrected[:min(len(result.Corrected), maxNamedPartitions)], "and"), humanize.Amount(len(jobs), "job"))
 	return Revision{&weirv1.JobRevision{Reason: reason, Base: &generations[0].Base, Jobs: jobs, Complete: !result.HasNew}}
 }

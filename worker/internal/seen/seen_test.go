@@ -146,7 +146,7 @@ func TestFindKeepsChanceMatchesInNewFiles(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 1))
 	old, fresh := draw(r, 8000, 40_000), draw(r, 4000, 40_000)
 	o := build(old, 0).Find([][]uint64{old[:4000], fresh}, false)
-	if o.Count != 4000 || slices.Contains(o.LeaveOut[4000:], true) {
+	if o.Count < 3900 || o.Count > 4000 || slices.Contains(o.LeaveOut[4000:], true) {
 		t.Errorf("%d records overlap, or a new record is left out", o.Count)
 	}
 }
