@@ -71,8 +71,8 @@ steps:
 				t.Errorf("%s: log loss %s, in the first run %s", step, got, want)
 			}
 		}
-		if got := outputs["table"]["records"]; got != outputs["split"]["records"] {
-			t.Errorf("a table of %s records was scored on %s", outputs["split"]["records"], got)
+		if got := outputs["table"]["records"]; got != outputs["number"]["records"] {
+			t.Errorf("a table with %s records that are not training records was scored on %s", outputs["number"]["records"], got)
 		}
 		if outputs["compare"]["better"] != "true" {
 			t.Errorf("without a challenger: %v", outputs["compare"])

@@ -157,6 +157,21 @@ var Rows = []Row{
 		Finish: func(w *World) string { return w.result("review", "") + w.step("review").Approval.User }, Want: "RUN_STATE_FAILED ",
 	},
 	{
+		Name: "turns", Entries: "start_turn", // The first day waits for an approval, and the second one for its turn.
+		Start: func(w *World) error {
+			if err := w.continueClicks(0, "{operator: approve}", workflow.AwaitsApproval); err != nil {
+				return err
+			}
+			w.first = w.run
+			return w.continueClicks(1, "{operator: command, with: {command: [sleep, 0s]}}", func(s *weirv1.Step) bool { return s != nil })
+		},
+		Finish: func(w *World) string {
+			must(w.API.DecideApproval(w.T.Context(), &weirv1.DecideApprovalRequest{Run: w.first, Decision: weirv1.Decision_DECISION_APPROVE}))(w)
+			return w.result("train", "digest")
+		},
+		Want: succeeded + `"`,
+	},
+	{
 		Name: "rollout", Operators: "deploy", Entries: "deploys change_deployments scale_deployments served pool_size reservation delete_deployment",
 		Start: func(w *World) error {
 			if err := w.deploy(1, "", isServing); err != nil {

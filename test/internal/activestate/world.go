@@ -30,7 +30,8 @@ type World struct {
 	// Serve sends a request with an ID to a deployment, and then feedback if it is clicked.
 	Serve func(d *weirv1.Deployment, id string, isClicked bool)
 
-	run string // the id of the last submitted run
+	run   string // the id of the last submitted run
+	first string // the id of an earlier run that a row needs again
 }
 
 // must returns a function that fails the test on an error, and returns the value otherwise.
@@ -112,6 +113,16 @@ func (w *World) train(epochs int, isActive func(*weirv1.Step) bool) error {
 			resources: {cpu: 0.1, memory: 256MiB}},
 		evaluate: {operator: evaluate, with: {data: "${steps.split.test}", model: "${steps.train.model}"}},
 		export: {operator: export, with: {model: "${steps.train.model}", name: clicks}}}`, epochs)), "train", isActive)
+}
+
+// continueClicks submits a warm start on the records of a day. It begins with the step gate.
+func (w *World) continueClicks(day int, gate string, isActive func(*weirv1.Step) bool) error {
+	w.addClicks(day)
+	return w.submit(spec("daily", `inputs: {data: {type: file, default: clicks@latest}}, steps: {gate: `+gate+`,
+		split: {operator: split, after: [gate], with: {data: "${inputs.data}", label: click, categories: [ad]}},
+		train: {operator: train, with: {data: "${steps.split.train}", from: clicks@latest or none, optimizer: {name: sgd, rate: 0.1}},
+			resources: {cpu: 0.1, memory: 256MiB}},
+		export: {operator: export, with: {model: "${steps.train.model}", name: clicks}}}`), "gate", isActive)
 }
 
 // deploy trains a new version and deploys it with further settings.
