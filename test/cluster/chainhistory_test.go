@@ -20,8 +20,10 @@ import (
 type history struct {
 	// isCumulative means that every run reads the whole directory, and not only its day.
 	isCumulative, isScheduled bool
-	alias, optimizer          string
-	events                    []historyEvent
+	// hasTeams means that a task can read only what its settings refer to.
+	hasTeams         bool
+	alias, optimizer string
+	events           []historyEvent
 }
 
 type historyEvent struct {
@@ -39,7 +41,7 @@ var historyEvents = map[string]func(*month, *random.Rand) error{
 func generateHistory(seed uint64, days int) history {
 	r := random.New(random.NewPCG(seed, 9))
 	h := history{
-		isCumulative: r.IntN(3) > 0, isScheduled: r.IntN(2) == 0,
+		isCumulative: r.IntN(3) > 0, isScheduled: r.IntN(2) == 0, hasTeams: seed%2 == 0,
 		alias: []string{"champion", "latest"}[r.IntN(2)], optimizer: []string{"sgd", "adagrad", "adam", "ftrl"}[r.IntN(4)],
 	}
 	kinds := slices.Sorted(maps.Keys(historyEvents))
@@ -338,6 +340,9 @@ func (h history) play(t *testing.T) (problem error) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &month{adsTeam: newAdsTeam(t), history: h, logs: newLogs(t), present: make(map[int][]string), delivered: make(map[int][]string)}
 		m.loop.alias, m.loop.optimizer = h.alias, h.optimizer
+		if h.hasTeams {
+			retraining{m.cluster, m.admin}.addTeam()
+		}
 		m.arrive(1)
 		m.reschedule()
 		night := []historyEvent{{kind: "night"}}

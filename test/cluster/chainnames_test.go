@@ -137,6 +137,27 @@ func TestFailedNightStopsTheNextOne(t *testing.T) {
 	}
 }
 
+func TestNightBehindAnApprovalFailsAtTheNextScheduledTime(t *testing.T) {
+	t.Parallel()
+	for name, isFirstScheduled := range map[string]bool{"behind its own schedule": true, "behind a submission": false} {
+		t.Run(name, func(t *testing.T) {
+			withAdsTeam(t, func(t *testing.T, a *adsTeam, data logs) {
+				gated := func(head string) string {
+					spec := a.spec(head+"\ninputs: {logs: {type: file}}", "${inputs.logs}") + "  review: {operator: approve}"
+					return edit.First(spec, "operator: export,", "operator: export, after: [review],")
+				}
+				parameter := "logs=" + data.deliver(1).dir
+				if !isFirstScheduled {
+					orFatal(a.submitSpec(gated(""), parameter))(t)
+				}
+				orFatal(a.addSchedule(gated(`start: [{cron: "* * * * *"}]`), parameter))(t)
+				<-time.After(3*time.Minute + 10*time.Second)
+				a.fail(orFatal(a.api.GetRun(t.Context(), &weirv1.GetRunRequest{Run: "2"}))(t).Run, "run 1")
+			})
+		})
+	}
+}
+
 func TestRemovedDayCanBeTrainedAgain(t *testing.T) {
 	withAdsTeam(t, func(t *testing.T, a *adsTeam, data logs) {
 		a.alias, a.deploys = "latest", false

@@ -41,7 +41,7 @@ var internalSettings = []string{
 	"split.labels", "split.number_labels", "compare.ranking_metric",
 	"deploy.keep", "deploy.training", "deploy.hold_on_spike", "deploy.accepted_segment", "deploy.image",
 	"split.robust", "train.model.code_object", "train.model.layout", "train.model.python_lock", "train.model.constructor_seed",
-	"train.checkpoint_every_written", "replicate.checkpoint_every_written", "train.embeddings[].optimizer.schedule",
+	"train.checkpoint_every_written", "replicate.checkpoint_every_written", "train.embeddings[].optimizer.schedule", "train.learned",
 }
 
 // stepSettings move into the step when a workflow is compiled, so no task decodes them.
