@@ -71,7 +71,8 @@ func TestExportWritesLoadableBundle(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if want := (model.Exported{Name: "shapes", Prefix: "models/shapes/" + source.Digest[:16], Digest: source.Digest}); exported != want {
+		want := model.Exported{Name: "shapes", Prefix: "models/shapes/" + source.Digest[:16], Digest: source.Digest, Source: source.Checkpoint}
+		if exported != want {
 			t.Errorf("output is %+v, want %+v", exported, want)
 		}
 		description, err := store.Get(t.Context(), exported.Prefix+"/"+model.DescriptionFile, model.MaxDescriptionBytes)
