@@ -2907,6 +2907,14 @@ export interface components {
             /** @enum {string} */
             reason?: "unspecified" | "missed" | "overlap" | "replaced" | "paused" | "suspended" | "backlog" | "restored" | "start_failure";
         };
+        /** @description DroppedInput describes an input as the last version that read it did. */
+        DroppedInput: {
+            datatype?: string;
+            kind?: string;
+            name?: string;
+            /** @description The shape for one record. */
+            shape?: number[];
+        };
         /** @description EarlierTriggers are cron triggers that have been replaced. They still determine the intervals of their period, which begins with the interval that ends at since. */
         EarlierTriggers: {
             /** Format: date-time */
@@ -3936,6 +3944,8 @@ export interface components {
         /** @description Layout is the order of columns and classes that a deployment has inherited from an earlier version. It applies to requests that do not specify a version. */
         Layout: {
             classes?: string[];
+            /** @description The inputs that the version does not read. They keep their positions, and their values are discarded. */
+            dropped?: components["schemas"]["DroppedInput"][];
             inputs?: unknown[];
             /** @description The name of that tensor besides "features"; may be empty. */
             matrix?: string;
@@ -4205,10 +4215,16 @@ export interface components {
             accuracy?: number | string;
             /** @description Area under the ROC curve, for a model with two classes that both occur. It and classes cover at most 60 days. */
             auc?: number | string;
+            /** @description Mean probability of positive_class, divided by its frequency among the labels. Unset if no label has that class. */
+            calibration?: number | string;
             /** @description For a model with at most 20 classes. */
             classes?: components["schemas"]["LiveClass"][];
+            /** @description Mean negative log probability of the label, for a model with two classes. */
+            log_loss?: number | string;
             /** @description Mean absolute error. */
             mae?: number | string;
+            /** @description The class that calibration describes. In a comparison, it is the candidate's positive class for both versions. */
+            positive_class?: string;
             /** @description Number of labeled records. */
             records?: number;
             /** @description Root mean squared error. */
@@ -6743,6 +6759,8 @@ export interface components {
             /** @description An alias, or "latest". */
             alias?: string;
             model?: string;
+            /** @description For a fork, its publication or a reproduction: the ids of the runs whose job it repeats. It keeps their version, and may replace their result. */
+            originals?: string[];
             /** @description The run has moved the name. */
             published?: boolean;
             /** @description The steps that may move the name. The turn ends with the last of them. */

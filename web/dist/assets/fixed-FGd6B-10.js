@@ -1,0 +1,1 @@
+var e=e=>`Fixed inputs: ${e.join(`, `)}. Every run gets the files from when the schedule was added.`;export{e as t};
