@@ -107,6 +107,8 @@ type File struct {
 	DroppedByPart *[fileParts]int `json:"dropped_by_part,omitempty"`
 	// Skip is the number of leading records to skip; see Dataset.Without.
 	Skip int `json:"skip,omitempty"`
+	// Period is the logical time of the run whose step has produced the file. Only a split for a chain of warm starts sets it.
+	Period string `json:"period,omitempty"`
 	// Options is nil if the file needs none; see Preparation.
 	Options *FileOptions `json:"options,omitempty"`
 

@@ -89,7 +89,7 @@ func train(ctx context.Context, cfg Config, step Step, session Session, o *order
 		return nil, err
 	}
 	if t.warmStart, err = warmstart.Open(ctx, cfg.Store, &t.config); errors.Is(err, warmstart.ErrIncompatible) {
-		return nil, Permanent(err)
+		return nil, operator.RefuseWarmStart(step, err)
 	} else if err != nil {
 		return nil, operator.CheckpointError(err)
 	}

@@ -129,7 +129,9 @@ func TrainedOutputs(row *weirv1.Child) map[string]string {
 // ForgetReplays removes the steps that replays have added to an ended run, so that it has the steps of its spec again. Only
 // the continuations of finished replays stay, and none if the retry changes what the steps read.
 func ForgetReplays(run *weirv1.Run, isChanged bool) {
-	maps.DeleteFunc(run.Continuations, func(_ string, c *weirv1.Continuation) bool { return isChanged || c.Replay != "" || c.Complete })
+	maps.DeleteFunc(run.Continuations, func(_ string, c *weirv1.Continuation) bool {
+		return isChanged || c.Replay != "" || c.Complete || c.NothingNew
+	})
 	var removed []string
 	run.Steps = slices.DeleteFunc(run.Steps, func(step *weirv1.Step) bool {
 		if step.Replayed != nil {

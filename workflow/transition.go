@@ -26,7 +26,7 @@ var stepTransitions = map[weirv1.StepState][]weirv1.StepState{
 		// The result of a short task can arrive before its node reports that it is running.
 		weirv1.StepState_STEP_STATE_SUCCEEDED,
 		weirv1.StepState_STEP_STATE_QUEUED,
-		// The step would move a name backward.
+		// The step would move a name backward, or has nothing to learn.
 		weirv1.StepState_STEP_STATE_SKIPPED,
 		weirv1.StepState_STEP_STATE_FAILED,
 		weirv1.StepState_STEP_STATE_CANCELLED,

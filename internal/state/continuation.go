@@ -21,9 +21,9 @@ import (
 // The state cannot read data, so the workers of a warm start check it. They get the Precedents of their chain, and may
 // respond with a JobRevision (E9 in internal/training/warmstart/DESIGN.md).
 
-// maxRevisions ends a job whose revisions do not converge. One is needed for a rollback, one for a replay, and one to
-// skip records after that.
-const maxRevisions = 4
+// maxRevisions ends a job whose revisions do not converge. One is needed for a rollback, one for a replay, one to
+// skip records after that, and one if none remain.
+const maxRevisions = 5
 
 // warmStartConfig holds the settings of a train step that concern its chain. A reference to a step is still a string.
 type warmStartConfig struct {
@@ -61,15 +61,11 @@ func (m *Machine) Precedents(run *weirv1.Run, step *weirv1.Step) *weirv1.Precede
 		return nil
 	}
 	root := m.moverOf(run).Run
-	p := &weirv1.Precedents{Run: root.Number, Attempt: step.Attempt}
-	for _, use := range m.namesOf(run) {
-		if use.Kind == access.KindData {
-			p.Datasets = append(p.Datasets, digestPattern().FindAllString(use.Value, -1)...)
-		}
-	}
+	p := &weirv1.Precedents{Run: root.Number, Attempt: step.Attempt, Datasets: m.datasetDigests(run)}
 	if workflow.IsReplay(run) || chain.IsRepetition(root) {
 		return p
 	}
+	p.MaySkip = root.Schedule != "" || run.Continuations[step.Name] != nil
 	for _, turn := range openTurns(root) {
 		if !continuesTurn(step, turn) {
 			continue
@@ -86,6 +82,30 @@ func (m *Machine) Precedents(run *weirv1.Run, step *weirv1.Step) *weirv1.Precede
 		p.Rejected = versions.Rejected(root, versions.Get(base.Version), func(name string) bool { return m.updatesDeployment(root, base.Name, name) })
 	}
 	return p
+}
+
+// datasetDigests returns the digests of the registered datasets that a run reads.
+func (m *Machine) datasetDigests(run *weirv1.Run) (digests []string) {
+	for _, use := range m.namesOf(run) {
+		if use.Kind == access.KindData {
+			digests = append(digests, digestPattern().FindAllString(use.Value, -1)...)
+		}
+	}
+	return digests
+}
+
+// Period returns TaskSpec.period for a step. The outputs of a step have the same names in every run, so only the run's time
+// tells a new day from the correction of an earlier one.
+func (m *Machine) Period(run *weirv1.Run, step *weirv1.Step) string {
+	root := m.moverOf(run).Run
+	if !workflow.TraitsOf(step.Operator).Splits || len(root.Turns) == 0 {
+		return ""
+	}
+	config, _ := baseOf(step)
+	if slices.ContainsFunc(m.datasetDigests(run), func(digest string) bool { return strings.Contains(string(config.Data), digest) }) {
+		return ""
+	}
+	return root.LogicalTime.GetTime()
 }
 
 // updatesDeployment reports whether a new version of a model from a run would reach a deployment.
@@ -128,10 +148,15 @@ func (c change) revise(o proc.Ref, revision *weirv1.JobRevision) error {
 	continuation.Base = cmp.Or(base, continuation.Base)
 	continuation.Learned = cmp.Or(revision.Learned, continuation.Learned)
 	continuation.Complete = revision.Complete && len(revision.Jobs) > 0
+	continuation.NothingNew = revision.NothingNew
 	workflow.AddReplay(run, step, revision.Jobs)
 	return c.update(run, func() error {
-		c.emitStep(run, step, c.phrase(wording.StepNote, step.Name, "starts again: "+revision.Reason))
-		step.Notes = append(step.Notes, revision.Reason)
+		if revision.NothingNew {
+			c.addWarning(run, step, revision.Reason)
+		} else {
+			c.emitStep(run, step, c.phrase(wording.StepNote, step.Name, "starts again: "+revision.Reason))
+			step.Notes = append(step.Notes, revision.Reason)
+		}
 		workflow.Revise(step)
 		return nil
 	})
@@ -153,8 +178,8 @@ func (c change) revisedBase(revision *weirv1.JobRevision) (base, problem string)
 	return string(encoded), ""
 }
 
-// continueSteps amends the settings of a run's queued steps that have been revised. It reports whether a replay has
-// completed one of them.
+// continueSteps amends the settings of a run's queued steps that have been revised. It reports whether that has
+// ended one of them.
 func (c change) continueSteps(run *weirv1.Run) (completed bool) {
 	if len(run.Continuations) == 0 {
 		return false
@@ -163,7 +188,10 @@ func (c change) continueSteps(run *weirv1.Run) (completed bool) {
 		if step.State != weirv1.StepState_STEP_STATE_QUEUED {
 			continue
 		}
-		if last := workflow.Continue(run, step); last != nil && workflow.SucceedStep(run, step.Name, workflow.TrainedOutputs(last), c.now) == nil {
+		if run.Continuations[step.Name].GetNothingNew() && workflow.SkipStep(step, "its data has nothing new", c.now) == nil {
+			workflow.Proceed(run, c.now)
+			completed = true
+		} else if last := workflow.Continue(run, step); last != nil && workflow.SucceedStep(run, step.Name, workflow.TrainedOutputs(last), c.now) == nil {
 			step.ReusedFrom = fmt.Sprintf("%d/train", last.Number)
 			workflow.Proceed(run, c.now)
 			completed = true

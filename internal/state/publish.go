@@ -76,7 +76,7 @@ func (c change) checkMove(run *weirv1.Run, alias string, target *weirv1.ModelVer
 			isExpected: turn.Published && mover.IsLate(), remedy: fmt.Sprintf("run 'weir run retry %d' to train again from that version", mover.Run.Number),
 		}
 		if len(turn.Originals) > 0 || turn.Published {
-			stale.remedy = "export the model under another name"
+			stale.remedy = "a retry cannot change that, so submit the workflow with the changed settings, or export the model under another name"
 		}
 		return stale
 	}

@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"crypto/rand"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -109,6 +110,65 @@ func TestUnrelatedRecordsOfAKnownDay(t *testing.T) {
 		a.train = "changed_data: replay,"
 		a.learn(data.partition(1))
 		a.wantChain(lessons[2:])
+	})
+}
+
+func TestReplayDoesNotUnlearnAReusedName(t *testing.T) {
+	withAdsTeam(t, func(t *testing.T, a *adsTeam, data logs) {
+		lessons := a.lessonsOf([]int{1}, []int{2})
+		a.train = "changed_data: replay,"
+		for i, l := range lessons {
+			a.learn(writeTable(t, filepath.Join(data.dir, "today.csv"), l.days[i+1]))
+		}
+		a.wantChain(lessons)
+	})
+}
+
+func TestOutputOfAStepIsNamedByTheTimeOfItsRun(t *testing.T) {
+	withAdsTeam(t, func(t *testing.T, a *adsTeam, data logs) {
+		spec := a.spec(neverDue, "${steps.ingest.table}") + `  ingest: {operator: transform, with: {data: "` + data.dir + `/day=${run.date}"}}`
+		orFatal(a.api.PutSchedule(t.Context(), &weirv1.PutScheduleRequest{RequestId: rand.Text(), Run: &weirv1.SubmitRunRequest{Spec: spec}}))(t)
+		lessons := a.lessonsOf([]int{1}, []int{2}, []int{3}, []int{4})
+		for day := 1; day <= 3; day++ {
+			data.deliver(day)
+			a.succeed(a.trigger(day))
+		}
+		for seed := range uint64(2) {
+			lessons[1].days[2] = withLateClicks(lessons[1].days[2], seed)
+			data.write(2, lessons[1].days[2], 1)
+			a.succeed(a.trigger(2))
+		}
+		data.deliver(4)
+		a.succeed(a.trigger(4))
+		a.wantChain(lessons)
+	})
+}
+
+func TestScheduledNightWithNothingNewTrainsNoModel(t *testing.T) {
+	withAdsTeam(t, func(t *testing.T, a *adsTeam, data logs) {
+		a.putSchedule(data.deliver(1, 2).dir + "/day=${run.date}")
+		a.succeed(a.trigger(1))
+		if train := a.succeed(a.trigger(1)).Steps[1]; train.State != weirv1.StepState_STEP_STATE_SKIPPED || len(train.Notes) != 1 {
+			t.Errorf("train is %v, with the notes %q", train.State, train.Notes)
+		}
+		a.fail(a.start(data.partition(1)), "already trained on this data")
+		a.succeed(a.trigger(2))
+		a.wantChain(a.lessonsOf([]int{1}, []int{2}))
+	})
+}
+
+// Each trial replays the same job, and the registry keeps one version for all of them.
+func TestTrialsOfASweepReplayTogether(t *testing.T) {
+	withAdsTeam(t, func(t *testing.T, a *adsTeam, data logs) {
+		retraining{a.cluster, a.admin}.addTeam()
+		a.learn(data.deliver(1).dir)
+		a.learn(data.deliver(2).dir)
+		data.deliver(3).write(2, withLateClicks(clickLog(1002, recordsPerDay), 1), 1)
+		spec := a.manualSpec()
+		for i := range 4 {
+			spec += fmt.Sprintf(`  trial%d: {operator: train, with: {data: "${steps.split.train}", from: clicks@champion, optimizer: {name: adagrad, rate: 0.%[1]d1}}}`, i) + "\n"
+		}
+		a.succeed(orFatal(a.submitSpec(spec, "logs="+data.dir))(t))
 	})
 }
 

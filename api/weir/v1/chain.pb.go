@@ -241,7 +241,9 @@ type Continuation struct {
 	// The replay has learned all records, so its last job is the step's result.
 	Complete bool `protobuf:"varint,4,opt,name=complete,proto3" json:"complete,omitempty"`
 	// How often the step has been revised.
-	Revisions     uint32 `protobuf:"varint,5,opt,name=revisions,proto3" json:"revisions,omitempty"`
+	Revisions uint32 `protobuf:"varint,5,opt,name=revisions,proto3" json:"revisions,omitempty"`
+	// The data has nothing that the base model has not learned, so the step is skipped.
+	NothingNew    bool `protobuf:"varint,6,opt,name=nothing_new,json=nothingNew,proto3" json:"nothing_new,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -311,6 +313,13 @@ func (x *Continuation) GetRevisions() uint32 {
 	return 0
 }
 
+func (x *Continuation) GetNothingNew() bool {
+	if x != nil {
+		return x.NothingNew
+	}
+	return false
+}
+
 // JobRevision is a worker's request to start its training job again in another way. It costs no attempt.
 type JobRevision struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -322,8 +331,9 @@ type JobRevision struct {
 	Learned string `protobuf:"bytes,3,opt,name=learned,proto3" json:"learned,omitempty"`
 	// The earlier jobs that must run again first, in order. The first one continues base.
 	Jobs []*ReplayedJob `protobuf:"bytes,4,rep,name=jobs,proto3" json:"jobs,omitempty"`
-	// See Continuation.
+	// See Continuation, as for the next field.
 	Complete      bool `protobuf:"varint,5,opt,name=complete,proto3" json:"complete,omitempty"`
+	NothingNew    bool `protobuf:"varint,6,opt,name=nothing_new,json=nothingNew,proto3" json:"nothing_new,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -389,6 +399,13 @@ func (x *JobRevision) GetJobs() []*ReplayedJob {
 func (x *JobRevision) GetComplete() bool {
 	if x != nil {
 		return x.Complete
+	}
+	return false
+}
+
+func (x *JobRevision) GetNothingNew() bool {
+	if x != nil {
+		return x.NothingNew
 	}
 	return false
 }
@@ -469,7 +486,9 @@ type Precedents struct {
 	// The number of the top-level run.
 	Run uint64 `protobuf:"varint,4,opt,name=run,proto3" json:"run,omitempty"`
 	// The attempt of the step, for which the check is made once.
-	Attempt       uint32 `protobuf:"varint,5,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	Attempt uint32 `protobuf:"varint,5,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	// If its data has nothing new, the step is skipped. Otherwise it fails, because a user has probably passed the wrong files.
+	MaySkip       bool `protobuf:"varint,6,opt,name=may_skip,json=maySkip,proto3" json:"may_skip,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -537,6 +556,13 @@ func (x *Precedents) GetAttempt() uint32 {
 		return x.Attempt
 	}
 	return 0
+}
+
+func (x *Precedents) GetMaySkip() bool {
+	if x != nil {
+		return x.MaySkip
+	}
+	return false
 }
 
 // RejectedVersion is a rejected version that concerns a warm start.
@@ -708,31 +734,36 @@ const file_weir_v1_chain_proto_rawDesc = "" +
 	"deployment\x18\x01 \x01(\tR\n" +
 	"deployment\x12'\n" +
 	"\x04data\x18\x02 \x01(\x0e2\x13.weir.v1.DataChoiceR\x04data\x12\x18\n" +
-	"\aaliases\x18\x03 \x03(\tR\aaliases\"\x8e\x01\n" +
+	"\aaliases\x18\x03 \x03(\tR\aaliases\"\xaf\x01\n" +
 	"\fContinuation\x12\x12\n" +
 	"\x04base\x18\x01 \x01(\tR\x04base\x12\x18\n" +
 	"\alearned\x18\x02 \x01(\tR\alearned\x12\x16\n" +
 	"\x06replay\x18\x03 \x01(\tR\x06replay\x12\x1a\n" +
 	"\bcomplete\x18\x04 \x01(\bR\bcomplete\x12\x1c\n" +
-	"\trevisions\x18\x05 \x01(\rR\trevisions\"\xa7\x01\n" +
+	"\trevisions\x18\x05 \x01(\rR\trevisions\x12\x1f\n" +
+	"\vnothing_new\x18\x06 \x01(\bR\n" +
+	"nothingNew\"\xc8\x01\n" +
 	"\vJobRevision\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x17\n" +
 	"\x04base\x18\x02 \x01(\tH\x00R\x04base\x88\x01\x01\x12\x18\n" +
 	"\alearned\x18\x03 \x01(\tR\alearned\x12(\n" +
 	"\x04jobs\x18\x04 \x03(\v2\x14.weir.v1.ReplayedJobR\x04jobs\x12\x1a\n" +
-	"\bcomplete\x18\x05 \x01(\bR\bcompleteB\a\n" +
+	"\bcomplete\x18\x05 \x01(\bR\bcomplete\x12\x1f\n" +
+	"\vnothing_new\x18\x06 \x01(\bR\n" +
+	"nothingNewB\a\n" +
 	"\x05_base\"W\n" +
 	"\vReplayedJob\x12\x1a\n" +
 	"\btraining\x18\x01 \x01(\tR\btraining\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\tR\x06digest\x12\x14\n" +
-	"\x05files\x18\x03 \x01(\tR\x05files\"\xbf\x01\n" +
+	"\x05files\x18\x03 \x01(\tR\x05files\"\xda\x01\n" +
 	"\n" +
 	"Precedents\x124\n" +
 	"\brejected\x18\x01 \x03(\v2\x18.weir.v1.RejectedVersionR\brejected\x123\n" +
 	"\tunlearned\x18\x02 \x03(\v2\x15.weir.v1.UnlearnedRunR\tunlearned\x12\x1a\n" +
 	"\bdatasets\x18\x03 \x03(\tR\bdatasets\x12\x10\n" +
 	"\x03run\x18\x04 \x01(\x04R\x03run\x12\x18\n" +
-	"\aattempt\x18\x05 \x01(\rR\aattempt\"\xd0\x01\n" +
+	"\aattempt\x18\x05 \x01(\rR\aattempt\x12\x19\n" +
+	"\bmay_skip\x18\x06 \x01(\bR\amaySkip\"\xd0\x01\n" +
 	"\x0fRejectedVersion\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x127\n" +
 	"\trejection\x18\x02 \x01(\v2\x19.weir.v1.VersionRejectionR\trejection\x12\x16\n" +

@@ -1086,7 +1086,9 @@ type TaskSpec struct {
 	// The process may compute on CPUs that no task has reserved; see TaskGroup.cpu_grows.
 	CpuGrows bool `protobuf:"varint,2501,opt,name=cpu_grows,json=cpuGrows,proto3" json:"cpu_grows,omitempty"`
 	// Set for the workers of a warm start. Since log format 12.
-	Precedents    *Precedents `protobuf:"bytes,3000,opt,name=precedents,proto3" json:"precedents,omitempty"`
+	Precedents *Precedents `protobuf:"bytes,3000,opt,name=precedents,proto3" json:"precedents,omitempty"`
+	// For a split in a chain: the logical time that identifies its data, if another step has produced that.
+	Period        string `protobuf:"bytes,3001,opt,name=period,proto3" json:"period,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1497,6 +1499,13 @@ func (x *TaskSpec) GetPrecedents() *Precedents {
 		return x.Precedents
 	}
 	return nil
+}
+
+func (x *TaskSpec) GetPeriod() string {
+	if x != nil {
+		return x.Period
+	}
+	return ""
 }
 
 // ReplayPlan specifies the records with which a training job compares the steps that it repeats. Since log format 9.
@@ -3340,7 +3349,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\rwithheld_gpus\x18\xce\x0e \x03(\tR\fwithheldGpus\"U\n" +
 	"\bTaskSize\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x120\n" +
-	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\xf6\x10\n" +
+	"\tresources\x18\x02 \x01(\v2\x12.weir.v1.ResourcesR\tresources\"\x8f\x11\n" +
 	"\bTaskSpec\x12\x17\n" +
 	"\atask_id\x18\x01 \x01(\tR\x06taskId\x12!\n" +
 	"\x04role\x18\x02 \x01(\x0e2\r.weir.v1.RoleR\x04role\x12\x1a\n" +
@@ -3405,7 +3414,8 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\tcpu_grows\x18\xc5\x13 \x01(\bR\bcpuGrows\x124\n" +
 	"\n" +
 	"precedents\x18\xb8\x17 \x01(\v2\x13.weir.v1.PrecedentsR\n" +
-	"precedents\x1a>\n" +
+	"precedents\x12\x17\n" +
+	"\x06period\x18\xb9\x17 \x01(\tR\x06period\x1a>\n" +
 	"\x10EnvironmentEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf3\x01\n" +

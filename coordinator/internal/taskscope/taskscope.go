@@ -143,6 +143,7 @@ func (g scopeBuilder) allowChain(from json.RawMessage) {
 // reference is the part of a model value, or of a model's description, that points into the store.
 type reference struct {
 	Checkpoint string `json:"checkpoint"`
+	Source     string `json:"source"`
 	Prefix     string `json:"prefix"`
 	Object     string `json:"$object"`
 	Digest     string `json:"digest"`
@@ -177,7 +178,7 @@ func (g scopeBuilder) allowModel(ctx context.Context, value json.RawMessage) err
 	if err != nil {
 		return err
 	}
-	for _, manifest := range []string{ref.Checkpoint, original.Checkpoint} {
+	for _, manifest := range []string{ref.Checkpoint, ref.Source, original.Checkpoint} {
 		if err := g.allowCheckpoint(ctx, manifest, g.scope.Team); err != nil {
 			return err
 		}

@@ -62,7 +62,7 @@ func TaskOf(m *state.Machine, taskID string) (Task, error) {
 		task.Spec.ReportsWarnings = proc.IsTraining(o.Step) && m.Has(rules.TaskWarnings)
 		task.Spec.Replay = replayPlan(o)
 		if o.ID.Role == weirv1.Role_ROLE_WORKER {
-			task.Spec.Precedents = m.Precedents(o.Run, o.Step)
+			task.Spec.Precedents, task.Spec.Period = m.Precedents(o.Run, o.Step), m.Period(o.Run, o.Step)
 		}
 		if o.Run.Packs && o.Run.Parent != "" {
 			task.Spec.WholeOutputs = inlineOutputs(m, o.Run)

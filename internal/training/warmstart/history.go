@@ -237,7 +237,7 @@ func (w *Model) notef(format string, args ...any) {
 }
 
 func errAlreadyTrained(files []string) error {
-	return fmt.Errorf("the model was already trained on this data: %s; train on new data only, or set 'again: true'", listNames(files))
+	return fmt.Errorf("%w: %s; train on new data only, or set 'again: true'", ErrNothingNew, listNames(files))
 }
 
 func listNames(names []string) string {

@@ -30,6 +30,9 @@ import (
 // ErrIncompatible marks permanent errors: the data or settings are incompatible with the base model.
 var ErrIncompatible = errors.New("cannot warm start from the earlier model")
 
+// ErrNothingNew is the ErrIncompatible of data in which every record is known.
+var ErrNothingNew = errors.New("the model was already trained on this data")
+
 // Model is the base model of a warm start.
 type Model struct {
 	store blob.Store

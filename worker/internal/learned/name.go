@@ -21,7 +21,8 @@ func DigestOf(f dataloader.File) string { return f.SHA256[:min(digestDigits, len
 
 // Place is what the path of a file says about its records.
 type Place struct {
-	// Name stays the same when the file is written again: its key=value directories, or else its path.
+	// Name stays the same when the file is written again: its key=value directories, or else its path. The
+	// output of a step without a date in those has its dataloader.File.Period too.
 	Name string
 	// IsDirectory is set for a Hive partition.
 	IsDirectory bool
@@ -34,8 +35,17 @@ type Place struct {
 var datePattern = lazyregexp.New(`(?:^|\D)((?:19|20)\d\d)[-_/]?(\d\d)[-_/]?(\d\d)(?:\D|$|\d\d(?:\D|$))`)
 
 // PlaceOf returns the place of a file.
-func PlaceOf(f dataloader.File) (p Place) {
-	name, _, _ := strings.Cut(f.Path, "?") // A URL may have options.
+func PlaceOf(f dataloader.File) Place {
+	p := placeOfPath(f.Path)
+	if f.Period != "" {
+		p.Name += " of " + f.Period
+		p.Date, _, _ = strings.Cut(f.Period, "T")
+	}
+	return p
+}
+
+func placeOfPath(file string) (p Place) {
+	name, _, _ := strings.Cut(file, "?") // A URL may have options.
 	if stored, isStored := strings.CutPrefix(name, storedScheme); isStored {
 		digest, inner, _ := strings.Cut(stored, "/")
 		name = inner
@@ -59,8 +69,26 @@ func PlaceOf(f dataloader.File) (p Place) {
 	return p
 }
 
-// IsPartial reports whether the setting data of a split has named files of a partition, rather than its directory.
-func IsPartial(data string, files []dataloader.File) bool {
+// WithOrigin returns a set of a split with what Plan must know of its origin. setting is the split's data, and period its
+// TaskSpec.period. For a replay, listed holds the files of the original job instead.
+func WithOrigin(data dataloader.Dataset, setting, period string, listed []dataloader.File) dataloader.Dataset {
+	periods := make(map[string]string)
+	for _, f := range listed {
+		periods[f.Path] = f.Period
+	}
+	data.Partial, data.Files = isPartial(setting, data.Files), slices.Clone(data.Files)
+	for i, f := range data.Files {
+		if listed != nil {
+			data.Files[i].Period = periods[f.Path]
+		} else if strings.HasPrefix(f.Path, storedScheme) && PlaceOf(f).Date == "" {
+			data.Files[i].Period = period
+		}
+	}
+	return data
+}
+
+// isPartial reports whether the setting data of a split has named files of a partition, rather than its directory.
+func isPartial(data string, files []dataloader.File) bool {
 	return slices.ContainsFunc(files, func(f dataloader.File) bool {
 		isMatched, _ := path.Match(data, f.Path)
 		return (isMatched || f.Path == data) && PlaceOf(f).IsDirectory

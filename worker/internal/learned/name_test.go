@@ -30,7 +30,7 @@ func TestIsPartial(t *testing.T) {
 	for data, want := range map[string]bool{
 		"/logs": false, "/logs/day=2026-03-01": false, "/logs/day=*": false, "/logs/day=*/a*.csv": true, files[0].Path: true,
 	} {
-		if got := IsPartial(data, files); got != want {
+		if got := isPartial(data, files); got != want {
 			t.Errorf("%s: got %v, want %v", data, got, want)
 		}
 	}

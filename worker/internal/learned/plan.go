@@ -119,8 +119,8 @@ func (p *planner) changes() (changes []change, err error) {
 			c.known = p.ledger.Partitions[i]
 			c.gone = p.goneOf(c.known)
 		}
-		options := p.Files[g.files[0]].Options
-		isNewDay := g.Date != "" && !dates[g.Date] && g.IsDirectory && options != nil && len(options.Constants) > 0
+		first := p.Files[g.files[0]]
+		isNewDay := g.Date != "" && !dates[g.Date] && g.IsDirectory && first.Period == "" && first.Options != nil && len(first.Options.Constants) > 0
 		isSettled := slices.ContainsFunc(g.files, func(i int) bool { return p.IsSettled(p.Files[i]) })
 		if isNewDay || isSettled {
 			p.result.HasNew = p.result.HasNew || len(c.fresh) > 0
@@ -241,7 +241,11 @@ func (p *planner) decide(c change) error {
 		p.result.Corrected = append(p.result.Corrected, c.Name)
 		return nil
 	case isUnclear || (len(c.gone) > 0 && len(overlapping) > 0):
-		return &UndecidedError{fmt.Sprintf("%s has other records than the model has learned from it", c.Name), adviceAny}
+		advice := adviceAny
+		if c.known.First == 0 {
+			advice = adviceTrainOrSkip
+		}
+		return &UndecidedError{fmt.Sprintf("%s has other records than the model has learned from it", c.Name), advice}
 	case len(overlapping) > 0:
 		return &UndecidedError{
 			fmt.Sprintf("%s has both new records and some that the model has learned", p.Files[overlapping[0]].Path),
@@ -272,8 +276,8 @@ func (p *planner) isCorrection(c change, overlaps bool) bool {
 			return other.Date != "" && other.Date < c.Date && p.isIntact(other)
 		})
 	}
-	if p.Choice == workflow.ChangedReplay {
-		return true
+	if p.Choice == workflow.ChangedReplay { // A name without a date may be used again every day.
+		return overlaps || (c.Date != "" && (p.hasOverwritten(c) || IsCumulative(p.Files, p.IsListed)))
 	}
 	isReplacedMember := slices.Contains(p.Datasets, c.Archive) && len(c.gone) == len(c.known.Files)
 	return (c.Date != "" || isReplacedMember) && (overlaps || IsCumulative(p.Files, p.IsListed) || len(p.result.Recognized) > 0)

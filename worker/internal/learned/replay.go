@@ -107,7 +107,7 @@ func withConstants(files []dataloader.File, recorded dataloader.File) []dataload
 // unsplit returns files without what a split and a warm start have added to their descriptions.
 func unsplit(files []dataloader.File) (plain []dataloader.File) {
 	for _, f := range files {
-		plain = append(plain, dataloader.File{Path: f.Path, SHA256: f.SHA256, Bytes: f.Bytes, Labels: f.Labels, Options: f.Options})
+		plain = append(plain, dataloader.File{Path: f.Path, SHA256: f.SHA256, Bytes: f.Bytes, Labels: f.Labels, Period: f.Period, Options: f.Options})
 	}
 	return plain
 }

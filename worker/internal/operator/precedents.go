@@ -58,7 +58,7 @@ func (c *warmStartCheck) applyChoices(ctx context.Context) error {
 }
 
 func droppedReason(version *weirv1.RejectedVersion) string {
-	return "it continues without the records of " + version.Name + ", which a user has dropped"
+	return "it continues without the records and the corrections that " + version.Name + " has added, which a user has dropped"
 }
 
 // dropAncestors returns the Revision that continues the predecessor of the first dropped version, and replays the jobs of the

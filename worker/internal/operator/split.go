@@ -26,8 +26,8 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 		return runFollow(ctx, step, config)
 	}
 	preparation := dataloader.Preparation{ReadOptions: config.Read, Header: config.Header, Verbatim: config.Text}
-	files, err := readListing(ctx, step.Store, config.Data)
-	isListed := files != nil
+	listed, err := readListing(ctx, step.Store, config.Data)
+	files, isListed := listed, listed != nil
 	if err == nil && !isListed {
 		files, err = step.resolveRecords(ctx, config.Data, config.Label, preparation)
 	}
@@ -155,8 +155,13 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 		}
 		step.Logger.Info("training set downsampled", "records", train.Records)
 	}
-	train.Partial = step.hasLedger(train) && learned.IsPartial(config.Data, files)
-	outputs := map[string]any{"train": train, "test": test, "records": all, "bad_records": bad, "merged_values": merged}
+	withOrigin := func(data dataloader.Dataset) dataloader.Dataset {
+		if !step.hasLedger(data) {
+			return data
+		}
+		return learned.WithOrigin(data, config.Data, step.Spec.GetPeriod(), listed)
+	}
+	outputs := map[string]any{"train": withOrigin(train), "test": test, "records": all, "bad_records": bad, "merged_values": merged}
 	if parts.Validation != nil {
 		outputs["validation"] = parts.Validation
 	}
@@ -165,8 +170,7 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 		if err != nil {
 			return nil, DataError(fmt.Errorf("all: %w", err))
 		}
-		whole.Partial = train.Partial
-		outputs["all"] = whole
+		outputs["all"] = withOrigin(whole)
 	}
 	return outputs, nil
 }

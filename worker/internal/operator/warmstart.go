@@ -51,6 +51,14 @@ func CheckWarmStart(ctx context.Context, step Step, config workflow.TrainConfig)
 	return step.Store.Put(ctx, marker, nil)
 }
 
+// RefuseWarmStart returns the error with which a job ends for a warmstart.ErrIncompatible.
+func RefuseWarmStart(step Step, err error) error {
+	if errors.Is(err, warmstart.ErrNothingNew) && step.Spec.GetPrecedents().GetMaySkip() {
+		return Revision{&weirv1.JobRevision{Reason: "the data has no new records, so no model is trained", NothingNew: true}}
+	}
+	return Permanent(err)
+}
+
 // warmStartCheck holds the state of CheckWarmStart.
 type warmStartCheck struct {
 	step       Step
