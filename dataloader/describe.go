@@ -31,6 +31,8 @@ type Description struct {
 	Files []File
 	// Ordered means that the records are numbered in the order of Files, and not in that of the files' names.
 	Ordered bool
+	// Features, unless it is nil, lists the only numeric features. Other columns that would be features are ignored.
+	Features []string
 	// Test lists the files of a separate test set. If it is set, Holdout is ignored, and HoldOut applies only to the
 	// validation set.
 	Test []File

@@ -170,6 +170,13 @@ func (s *splitter) bindLayout(l *tabular.Layout) (err error) {
 				return err
 			}
 		}
+		if s.Features != nil {
+			wanted := slices.Sorted(slices.Values(s.Features))
+			s.features = slices.DeleteFunc(s.features, func(name string) bool {
+				_, isWanted := slices.BinarySearch(wanted, name)
+				return !isWanted
+			})
+		}
 		if len(s.features) > 0 && slices.Contains(model.Columns(s.categories), model.FeaturesInput) {
 			return fmt.Errorf("%s: invalid categorical column name %q: the name is reserved for a served model's numeric input; rename the column",
 				l.Name, model.FeaturesInput)

@@ -38,6 +38,9 @@ type History struct {
 	// RestartsSchedule is set if the first job predates edition 3. Every job then starts its schedules at step 0.
 	RestartsSchedule bool `json:"restarts_schedule,omitempty"`
 
+	// Dropped holds, from edition 9, those digests in Data whose records a user has dropped instead.
+	Dropped []string `json:"dropped,omitempty"`
+
 	// UnownedRows is set, from edition 8, if the model has inherited embedding rows that do not record their category (E7).
 	UnownedRows bool `json:"unowned_rows,omitempty"`
 }

@@ -178,10 +178,10 @@ func (m *month) delay(*random.Rand) error {
 	return nil
 }
 
-// recentDay returns one of the last three days, unless it has not arrived, was dropped or awaits a decision.
+// recentDay returns one of the last three days, unless it has not arrived, or a decision is pending.
 func (m *month) recentDay(r *random.Rand) (day int, ok bool) {
 	day = m.today - r.IntN(3)
-	return day, m.present[day] != nil && m.delivered[day] != nil && m.unwanted == ""
+	return day, m.present[day] != nil && m.unwanted == ""
 }
 
 // rerun lets a chain that reads single days see a change.
@@ -197,13 +197,19 @@ func (m *month) correct(r *random.Rand) error {
 	if !ok {
 		return nil
 	}
-	m.write(day, withLateClicks(m.present[day], r.Uint64()), 1+r.IntN(3))
+	records, parts := withLateClicks(m.present[day], r.Uint64()), 1+r.IntN(3)
+	if m.delivered[day] == nil { // It was dropped, and stays so.
+		m.present[day] = records
+		m.logs.write(day, records, parts)
+		return nil
+	}
+	m.write(day, records, parts)
 	return m.rerun(day)
 }
 
 func (m *month) extend(r *random.Rand) error {
 	day, ok := m.recentDay(r)
-	if !ok {
+	if !ok || m.delivered[day] == nil {
 		return nil
 	}
 	late := clickLog(r.Uint64(), 40)

@@ -120,6 +120,17 @@ func TestDroppedDayStaysOutOfAGrowingDirectory(t *testing.T) {
 	})
 }
 
+func TestNightAfterARollbackAsksAboutADeletedDay(t *testing.T) {
+	withAdsTeam(t, func(_ *testing.T, a *adsTeam, data logs) {
+		a.learn(data.deliver(1).dir)
+		a.learn(data.deliver(2).dir)
+		a.rollBack(weirv1.DataChoice_DATA_CHOICE_UNSPECIFIED)
+		data.remove(2)
+		a.follow(a.fail(a.start(data.deliver(3).dir), "the data lacks the records"), "keep-data")
+		a.wantChain(a.lessonsOf([]int{1}, []int{3}))
+	})
+}
+
 func TestFailedNightStopsTheNextOne(t *testing.T) {
 	t.Parallel()
 	for unwanted, jobs := range map[string][][]int{"cancel": {{1}, {2}, {3}}, "retry 2": {{1}, {3}}} {

@@ -69,6 +69,12 @@ func Counts(history []string) map[string]int { return decodeHistory(history, nil
 // Entries is the inverse of Counts.
 func Entries(counts map[string]int) []string { return seenRecords(counts).encode() }
 
+// IsDropped reports whether a user has dropped the records of a file from a model's chain.
+func IsDropped(h model.History, f dataloader.File) bool {
+	_, isDropped := slices.BinarySearch(h.Dropped, digestOf(f))
+	return isDropped
+}
+
 // add marks the records of a dataset as seen.
 func (l seenRecords) add(data dataloader.Dataset) {
 	for i, records := range data.Covered() {
@@ -114,14 +120,17 @@ func (w *Model) selectNew(config *workflow.TrainConfig) error {
 		w.History.Data = w.base.History.Data
 		return nil
 	}
-	w.learned = config.Learned.All()
+	learned := config.Learned.Joined()
+	w.learned = learned.Files
+	w.History.Dropped = slices.Compact(slices.Sorted(slices.Values(slices.Concat(w.base.History.Dropped, learned.Dropped))))
 	l := decodeHistory(slices.Concat(w.base.History.Data, w.learned), data.Files)
-	skip, seen := make([]int, len(data.Files)), []string(nil)
+	skip, seen, hasDropped := make([]int, len(data.Files)), []string(nil), false
 	for i, f := range data.Files {
 		skip[i] = min(l[digestOf(f)], f.Records)
 		if skip[i] > 0 {
 			seen = append(seen, path.Base(f.Path))
 		}
+		hasDropped = hasDropped || IsDropped(w.History, f)
 	}
 	switch {
 	case config.Again:
@@ -140,7 +149,11 @@ func (w *Model) selectNew(config *workflow.TrainConfig) error {
 		if data.Files[0].IsRecord() { // The history includes held-out records, which here are whole files.
 			use = "trained or tested"
 		}
-		w.notef("from: the model was already %s on %d of the %d files (%s); this job uses only the %d new records",
+		use += " on"
+		if hasDropped {
+			use += ", or a user has dropped,"
+		}
+		w.notef("from: the model was already %s %d of the %d files (%s); this job uses only the %d new records",
 			use, len(seen), len(data.Files), listNames(seen), rest.Records)
 		if data.HoldsOutAtRandom() && !data.Selection.ByFile {
 			w.notef("from: the test set is sampled by record position across all files, so if a file was removed or inserted " +

@@ -37,9 +37,17 @@ type Job struct {
 	Training string `json:"training"`
 	// Digest identifies the model that the job trained.
 	Digest string `json:"digest"`
-	// Format and Files are those of the job's dataset.
-	Format string            `json:"format"`
-	Files  []dataloader.File `json:"files"`
+	// Format is that of the job's dataset.
+	Format string `json:"format"`
+	Listing
+}
+
+// Listing is the input of a job's split.
+type Listing struct {
+	// Files are in order, and ready to be read.
+	Files []dataloader.File `json:"files"`
+	// Features is dataloader.Description.Features, so that a replay ignores the columns that its files have gained.
+	Features []string `json:"features"`
 }
 
 // Partition is a Hive partition, or a file that is in none.
@@ -52,6 +60,8 @@ type Partition struct {
 	// Last is the latest generation whose data had the partition, and Files are its files at that time.
 	Last  int    `json:"last"`
 	Files []File `json:"files"`
+	// Dropped is set if a user has dropped the partition. If it has a date, it stays dropped when it is written again.
+	Dropped bool `json:"dropped,omitempty"`
 	// Keeper is set if a later model has other columns. It is the directory of the last model that can recognize the records.
 	Keeper string `json:"keeper,omitempty"`
 }
@@ -133,8 +143,8 @@ func (l *Ledger) Sums() map[string]File {
 	return sums
 }
 
-// Add records a job. files describes each of job.Files.
-func (l *Ledger) Add(job Job, files []File) {
+// Add records a job. files describes each of job.Files, and isDropped reports whether the job has skipped one for a user.
+func (l *Ledger) Add(job Job, files []File, isDropped func(dataloader.File) bool) {
 	l.Jobs = append(l.Jobs, job)
 	for i, p := range l.Partitions {
 		if p.Keeper == "" && p.Files[0].Columns != files[0].Columns {
@@ -152,6 +162,8 @@ func (l *Ledger) Add(job Job, files []File) {
 			}
 		}
 		i, isKnown := index[p.Name]
+		isKept := func(file int) bool { return !isDropped(job.Files[file]) }
+		p.Dropped = (!isKnown || l.Partitions[i].Dropped) && !slices.ContainsFunc(group.files, isKept)
 		if !isKnown {
 			l.Partitions = append(l.Partitions, p)
 			continue
@@ -159,7 +171,7 @@ func (l *Ledger) Add(job Job, files []File) {
 		known := l.Partitions[i]
 		// A file name that is used again, such as today.csv, stands for its latest records.
 		isReused := p.Date == "" && p.First > 0 && !group.IsDirectory
-		if sumOf(known.Files).Records > 0 && !isReused {
+		if sumOf(known.Files).Records > 0 && !isReused && !known.Dropped {
 			p.First = known.First
 		}
 		l.Partitions[i] = p
@@ -184,7 +196,7 @@ func (l *Ledger) WithDropped(other *Ledger, isDropped func(digest string) bool) 
 	for _, p := range other.Partitions {
 		_, isKnown := index[p.Name]
 		if !isKnown && !slices.ContainsFunc(p.Files, func(f File) bool { return !isDropped(f.Digest) }) {
-			p.First, p.Last = 0, l.Generation
+			p.First, p.Last, p.Dropped = 0, l.Generation, true
 			joined.Partitions = append(joined.Partitions, p)
 		}
 	}

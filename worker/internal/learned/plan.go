@@ -42,6 +42,8 @@ type Data struct {
 type Result struct {
 	// Recognized holds the number of leading records to skip, by the index of a file.
 	Recognized map[int]int
+	// Dropped holds those of the recognized files that belong to a partition that a user has dropped.
+	Dropped []int
 	// Corrected names the partitions whose records replace learned ones. First is the generation that began to learn the
 	// earliest of them.
 	Corrected []string
@@ -217,6 +219,13 @@ func (p *planner) decide(c change) error {
 		p.result.HasNew = p.result.HasNew || hasNew
 		return nil
 	}
+	if c.known.Dropped && c.Date != "" {
+		for _, i := range c.fresh {
+			p.result.Recognized[i] = p.Files[i].Records
+		}
+		p.result.Dropped = append(p.result.Dropped, c.fresh...)
+		return nil
+	}
 	overlapping, err := overlappingFiles(c.reader, rest)
 	if err != nil {
 		return err
@@ -233,7 +242,7 @@ func (p *planner) decide(c change) error {
 		}
 		hasNew = slices.ContainsFunc(c.fresh, func(i int) bool { return p.result.Recognized[i] < p.Files[i].Records })
 	case isCorrection && c.known.First == 0:
-		return CannotReplay(c.Name, "an earlier release has learned it, or it was dropped or learned under another name")
+		return CannotReplay(c.Name, "an earlier release has learned it, or it was learned under another name")
 	case isCorrection:
 		if len(p.result.Corrected) == 0 || c.known.First < p.result.First {
 			p.result.First = c.known.First

@@ -60,7 +60,10 @@ func runCompare(ctx context.Context, step Step, config workflow.CompareConfig) (
 		return nil, Permanent(err)
 	}
 	baseline, err := scoreForComparison(ctx, step, &config, *config.Against, candidate)
-	if err != nil {
+	columns := dataloader.Dataset{Schema: config.Against.Schema}.FingerprintColumns()
+	if IsPermanent(err) && !config.Against.IsImported() && columns != candidate.data.FingerprintColumns() {
+		return nil, fmt.Errorf("against: %w; if the data has lost a column that only the baseline reads, remove 'against' for one run", err)
+	} else if err != nil {
 		return nil, fmt.Errorf("against: %w", err)
 	}
 	if err := cmp.Or(checkSameTask(candidate.data.Schema, baseline.data.Schema), checkSameRecords(candidate.labels, baseline.labels)); err != nil {

@@ -77,7 +77,14 @@ func ledgerOf(ctx context.Context, step Step, t, head model.Trained, counters []
 	if err != nil {
 		return nil, err
 	}
-	ledger.Add(learned.Job{Training: trainingOf(t.Checkpoint), Digest: t.Digest, Format: data.Format, Files: data.Files}, files)
+	job := learned.Job{Training: trainingOf(t.Checkpoint), Digest: t.Digest, Format: data.Format, Listing: learned.Listing{Files: data.Files}}
+	if t.Schema.Edition != 0 { // An earlier job of the same run has no schema here.
+		job.Features = []string{}
+		for _, feature := range t.Schema.Numeric() {
+			job.Features = append(job.Features, feature.Name)
+		}
+	}
+	ledger.Add(job, files, func(f dataloader.File) bool { return warmstart.IsDropped(head.History, f) })
 	return ledger, nil
 }
 

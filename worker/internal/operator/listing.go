@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
@@ -16,8 +15,8 @@ import (
 const listingName = "replay.weir-listing"
 
 // putListing stores a list of files, and returns the value that a split accepts as its data.
-func putListing(ctx context.Context, store blob.Store, files []dataloader.File) (string, error) {
-	content, err := json.Marshal(files)
+func putListing(ctx context.Context, store blob.Store, listing learned.Listing) (string, error) {
+	content, err := json.Marshal(listing)
 	if err != nil {
 		return "", err
 	}
@@ -29,18 +28,18 @@ func putListing(ctx context.Context, store blob.Store, files []dataloader.File) 
 	return string(value), err
 }
 
-// readListing returns the files that putListing has stored, or nil if data names anything else.
-func readListing(ctx context.Context, store blob.Store, data string) (files []dataloader.File, err error) {
+// readListing returns what putListing has stored. It has no files if data names anything else.
+func readListing(ctx context.Context, store blob.Store, data string) (listing learned.Listing, err error) {
 	stored, isStored := source.StoredFile(data)
 	if !isStored || stored.Name != listingName {
-		return nil, nil
+		return listing, nil
 	}
 	content, err := cas.New(store).Get(ctx, stored.Digest, learned.MaxBytes)
 	if err == nil {
-		err = json.Unmarshal(content, &files)
+		err = json.Unmarshal(content, &listing)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("data: read the files of a replay: %w", err)
+		return listing, fmt.Errorf("data: read the files of a replay: %w", err)
 	}
-	return files, nil
+	return listing, nil
 }

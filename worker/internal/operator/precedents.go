@@ -40,6 +40,7 @@ func (c *warmStartCheck) applyChoices(ctx context.Context) error {
 		for digest := range files {
 			known[digest] = math.MaxInt
 		}
+		c.dropped = append(c.dropped, slices.Sorted(maps.Keys(files))...)
 		ledger, err := readLedger(ctx, c.step, version.Prefix)
 		if err != nil {
 			return CheckpointError(err)
@@ -111,7 +112,7 @@ func (c *warmStartCheck) newFilesOf(ctx context.Context, version *weirv1.Rejecte
 
 // checkRejected stops a job that needs a decision about a rejected version. replayed holds the generations that a correction
 // replaces.
-func (c *warmStartCheck) checkRejected(ctx context.Context, replayed []*learned.Ledger, isCumulative bool) error {
+func (c *warmStartCheck) checkRejected(ctx context.Context, replayed []*learned.Ledger) error {
 	for _, version := range c.withChoice(weirv1.DataChoice_DATA_CHOICE_UNSPECIFIED) {
 		deployment, problem := version.Rejection.GetDeployment(), ""
 		if version.Inherited {
@@ -121,7 +122,7 @@ func (c *warmStartCheck) checkRejected(ctx context.Context, replayed []*learned.
 			}
 		} else if has, err := c.hasRecordsOf(ctx, version); err != nil {
 			return err
-		} else if !has && !isCumulative {
+		} else if !has {
 			problem = fmt.Sprintf("the deployment %s has rolled back %s, and the data lacks the records that only that version has learned",
 				deployment, version.Name)
 		}
@@ -166,11 +167,9 @@ func (c *warmStartCheck) contents() (digests, names map[string]bool) {
 	return digests, names
 }
 
-// checkUnlearned stops a job whose data lacks the records of an earlier run that has failed.
+// checkUnlearned stops a job whose data lacks the records of an earlier run that has failed. If those are
+// unknown, cumulative data counts as having them.
 func (c *warmStartCheck) checkUnlearned(ctx context.Context, isCumulative bool) error {
-	if isCumulative {
-		return nil
-	}
 	digests, names := c.contents()
 	for _, failed := range c.precedents.Unlearned {
 		var data dataloader.Dataset
@@ -182,7 +181,7 @@ func (c *warmStartCheck) checkUnlearned(ctx context.Context, isCumulative bool) 
 			isRepaired := names[place.Name] && (place.Date != "" || !failed.Scheduled)
 			return !digests[learned.DigestOf(f)] && !c.isListed(f) && !isRepaired
 		}
-		if len(data.Files) == 0 || slices.ContainsFunc(data.Files, isMissing) {
+		if (len(data.Files) == 0 && !isCumulative) || slices.ContainsFunc(data.Files, isMissing) {
 			return Permanent(fmt.Errorf("from: run %d has failed, and the data lacks the records that it was to learn; "+
 				"run 'weir run retry %[1]d' to learn them, or 'weir run cancel %[1]d' to drop them, and then 'weir run retry %d'",
 				failed.Number, c.precedents.Run))

@@ -27,7 +27,7 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 	}
 	preparation := dataloader.Preparation{ReadOptions: config.Read, Header: config.Header, Verbatim: config.Text}
 	listed, err := readListing(ctx, step.Store, config.Data)
-	files, isListed := listed, listed != nil
+	files, isListed := listed.Files, listed.Files != nil
 	if err == nil && !isListed {
 		files, err = step.resolveRecords(ctx, config.Data, config.Label, preparation)
 	}
@@ -63,6 +63,7 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 		Edition:          edition.Edition(step.Spec.GetEdition()),
 		Files:            files,
 		Ordered:          isListed,
+		Features:         listed.Features,
 		Test:             testFiles,
 		Header:           config.Header,
 		Read:             config.Read,
@@ -159,7 +160,7 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 		if !step.hasLedger(data) {
 			return data
 		}
-		return learned.WithOrigin(data, config.Data, step.Spec.GetPeriod(), listed)
+		return learned.WithOrigin(data, config.Data, step.Spec.GetPeriod(), listed.Files)
 	}
 	outputs := map[string]any{"train": withOrigin(train), "test": test, "records": all, "bad_records": bad, "merged_values": merged}
 	if parts.Validation != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/training/warmstart"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/worker/internal/seen"
 )
@@ -29,10 +30,22 @@ type scoredRecords struct {
 	favorsModel bool
 }
 
-// allRecordsOf returns the choice that leaves nothing out.
-func allRecordsOf(step Step, data dataloader.Dataset) scoredRecords {
+// allRecordsOf returns the choice that leaves out only the files of a split that a user has dropped from the chain of t.
+func allRecordsOf(step Step, data dataloader.Dataset, t model.Trained) scoredRecords {
 	if step.scoresPopulation() {
 		data = data.BeforeDownsampling()
+	}
+	skip, hasDropped := make([]int, len(data.Files)), false
+	for i, f := range data.Files {
+		skip[i] = f.Skip
+		if warmstart.IsDropped(t.History, f) {
+			skip[i], hasDropped = f.Records, true
+		}
+	}
+	if hasDropped && data.IsHeldOut() && !data.Selection.DependsOnAllRecords() {
+		if rest := data.Without(skip); rest.Records > 0 {
+			data = rest
+		}
 	}
 	return scoredRecords{data: data}
 }
@@ -61,7 +74,7 @@ func countUnmarked(marks []bool) (count int) {
 // chooseUnseenRecords leaves out the records that an evaluated model was trained on, unless the data is a training set or has
 // hardly any others.
 func chooseUnseenRecords(ctx context.Context, step Step, data dataloader.Dataset, t model.Trained) (scoredRecords, error) {
-	chosen := allRecordsOf(step, data)
+	chosen := allRecordsOf(step, data, t)
 	mayLeaveOut := step.scoresPopulation() && !data.IsTrainingSet()
 	if !mayLeaveOut && t.Prefix == "" && t.Refit == nil { // The workflow shows what the model was trained on.
 		return chosen, nil
@@ -84,7 +97,7 @@ func chooseUnseenRecords(ctx context.Context, step Step, data dataloader.Dataset
 // chooseFairRecords leaves out the records that either model of a comparison was trained on, and reports any such records
 // that it cannot leave out.
 func chooseFairRecords(ctx context.Context, step Step, data dataloader.Dataset, candidate model.Trained, baseline *model.Trained) (scoredRecords, error) {
-	fair := allRecordsOf(step, data)
+	fair := allRecordsOf(step, data, candidate)
 	marks := make([]bool, fair.data.Records)
 	var found []string
 	for i, t := range []*model.Trained{&candidate, baseline} {

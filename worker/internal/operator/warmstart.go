@@ -67,7 +67,9 @@ type warmStartCheck struct {
 	base       model.Trained
 	// listed has the files that the base model lists, and settled those about which a revision has decided.
 	listed, settled map[string]int
-	ledger          *learned.Ledger // nil if the base model has none
+	// dropped holds the digests of the settled files that a user has dropped.
+	dropped []string
+	ledger  *learned.Ledger // nil if the base model has none
 }
 
 func (c *warmStartCheck) isListed(f dataloader.File) bool {
@@ -78,7 +80,8 @@ func (c *warmStartCheck) isListed(f dataloader.File) bool {
 func (c *warmStartCheck) isSettled(f dataloader.File) bool { return c.settled[learned.DigestOf(f)] > 0 }
 
 func (c *warmStartCheck) run(ctx context.Context) (err error) {
-	c.listed, c.settled = warmstart.Counts(c.base.History.Data), warmstart.Counts(c.config.Learned.All())
+	c.listed, c.settled = warmstart.Counts(c.base.History.Data), warmstart.Counts(c.config.Learned.Joined().Files)
+	c.dropped = c.config.Learned.Joined().Dropped
 	if c.base.Prefix != "" && c.step.hasLedger(c.config.Data) {
 		if c.ledger, err = readLedger(ctx, c.step, c.base.Prefix); err != nil {
 			return CheckpointError(err)
@@ -96,7 +99,7 @@ func (c *warmStartCheck) run(ctx context.Context) (err error) {
 		return err
 	}
 	isCumulative := learned.IsCumulative(c.config.Data.Files, c.isListed) || len(result.Recognized)+len(result.Corrected)+len(c.settled) > 0
-	if err := cmp.Or(c.checkRejected(ctx, generations, isCumulative), c.checkUnlearned(ctx, isCumulative)); err != nil {
+	if err := cmp.Or(c.checkRejected(ctx, generations), c.checkUnlearned(ctx, isCumulative)); err != nil {
 		return err
 	}
 	if len(result.Corrected) > 0 {
@@ -114,6 +117,11 @@ func (c *warmStartCheck) run(ctx context.Context) (err error) {
 	if c.config.ChangedData == workflow.ChangedSkip {
 		reason = fmt.Sprintf("this job skips %s in files that have changed", humanize.Amount(records, "record"))
 	}
+	for _, i := range result.Dropped {
+		c.dropped = append(c.dropped, learned.DigestOf(c.config.Data.Files[i]))
+		reason = fmt.Sprintf("%s has changed, but stays dropped; with 'changed_data: train', a dropped day is learned when it changes",
+			learned.PlaceOf(c.config.Data.Files[i]).Name)
+	}
 	return c.revise(ctx, &weirv1.JobRevision{Reason: reason}, known)
 }
 
@@ -122,7 +130,7 @@ func (c *warmStartCheck) revise(ctx context.Context, revision *weirv1.JobRevisio
 	if len(known) == 0 {
 		return Revision{revision}
 	}
-	encoded, err := json.Marshal(workflow.Learned{Files: warmstart.Entries(known)})
+	encoded, err := json.Marshal(workflow.Learned{Files: warmstart.Entries(known), Dropped: c.dropped})
 	if err != nil {
 		return err
 	}
@@ -226,7 +234,7 @@ func (c *warmStartCheck) replayedJobs(ctx context.Context, generations []*learne
 		return nil, err
 	}
 	for _, job := range jobs {
-		files, err := putListing(ctx, c.step.Store, job.Files)
+		files, err := putListing(ctx, c.step.Store, job.Listing)
 		if err != nil {
 			return nil, err
 		}

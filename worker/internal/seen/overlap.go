@@ -3,6 +3,9 @@ package seen
 // MinUnseen is the number of records that a score needs.
 const MinUnseen = 10
 
+// maxSacrificed is how many seemingly new records may be left out with their files, for each record that remains.
+const maxSacrificed = 10
+
 // Overlap describes the training records in a table.
 type Overlap struct {
 	// Count is the number of training records in the table. It is 0 if chance explains the matches.
@@ -17,19 +20,23 @@ type Overlap struct {
 }
 
 // Find looks for training records in a table, which is given as the fingerprints of each of its files. Files in which chance
-// explains the matches stay whole, because the records that match by chance are the most common ones. Of the other files, only
-// the records that the set covers and lacks remain.
+// explains the matches stay whole, because the records that match by chance are the most common ones. The other files are left out
+// whole if enough records remain, because a training record whose label has been corrected looks new. Otherwise they keep the
+// records that the set covers and lacks.
 //
 // mayLackRecords means that the set may have only those records that downsampling kept. Leaving out just these would change the
-// shares of the classes, so Find leaves out the whole of each file that has some, if enough other records remain.
+// shares of the classes, so fewer records then count as enough.
 func (s *Set) Find(files [][]uint64, mayLackRecords bool) Overlap {
 	table := s.Probe()
 	unsuspected := table.Empty()
-	isSuspect := make([]bool, len(files))
+	isSuspect, unmatched := make([]bool, len(files)), 0
 	for i, fingerprints := range files {
 		table.addAll(fingerprints)
-		isSuspect[i] = table.Empty().addAll(fingerprints).Overlap() > 0
-		if !isSuspect[i] {
+		file := table.Empty().addAll(fingerprints)
+		isSuspect[i] = file.Overlap() > 0
+		if isSuspect[i] {
+			unmatched += file.byCount[0]
+		} else {
 			unsuspected.addAll(fingerprints)
 		}
 	}
@@ -38,7 +45,7 @@ func (s *Set) Find(files [][]uint64, mayLackRecords bool) Overlap {
 		return o
 	}
 	areOthersNew := unsuspected.Overlap() == 0 // Small files may show an overlap only together.
-	o.IsByFile = mayLackRecords && unsuspected.records >= MinUnseen
+	o.IsByFile = unsuspected.records >= MinUnseen && (mayLackRecords || unmatched <= maxSacrificed*unsuspected.records)
 	matches := 0
 	for i, fingerprints := range files {
 		isNew := !isSuspect[i] && areOthersNew

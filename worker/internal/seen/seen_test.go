@@ -151,7 +151,7 @@ func TestFindKeepsChanceMatchesInNewFiles(t *testing.T) {
 	}
 }
 
-func TestFindLeavesOutWholeFilesIfTheSetMayLackRecords(t *testing.T) {
+func TestFindLeavesOutWholeFilesIfEnoughRecordsRemain(t *testing.T) {
 	r := rand.New(rand.NewPCG(2, 1))
 	old, fresh := draw(r, 1000, 1e15), draw(r, 500, 1e15)
 	set := build(old[:200], 0)
@@ -159,7 +159,12 @@ func TestFindLeavesOutWholeFilesIfTheSetMayLackRecords(t *testing.T) {
 		files          [][]uint64
 		mayLackRecords bool
 		leftOut        int
-	}{{[][]uint64{old, fresh}, true, 1000}, {[][]uint64{old, fresh}, false, 200}, {[][]uint64{slices.Concat(old, fresh)}, true, 200}} {
+	}{
+		{[][]uint64{old, fresh}, false, 1000},
+		{[][]uint64{old, fresh[:20]}, true, 1000},
+		{[][]uint64{old, fresh[:20]}, false, 200},
+		{[][]uint64{slices.Concat(old, fresh)}, true, 200},
+	} {
 		o := set.Find(c.files, c.mayLackRecords)
 		if o.Count != 200 || slices.Index(o.LeaveOut, false) != c.leftOut || slices.Contains(o.LeaveOut[c.leftOut:], true) {
 			t.Errorf("%d files, %t: %d overlap, and the first that remains is %d", len(c.files), c.mayLackRecords, o.Count, slices.Index(o.LeaveOut, false))

@@ -23,18 +23,21 @@ var changedDataSetting = Setting{
 // Learned lists the leading records of files, in the notation of model.History.Data.
 type Learned struct {
 	Files []string `json:"files,omitempty"`
+	// Dropped holds those of Files whose records a user has dropped.
+	Dropped []string `json:"dropped,omitempty"`
 	// Earlier holds further lists. They can be stored as separate objects, so that joining lists needs no access to them.
 	Earlier []*Learned `json:"earlier,omitempty"`
 }
 
-// All returns the files of all lists. l may be nil.
-func (l *Learned) All() []string {
+// Joined returns all lists as one. l may be nil.
+func (l *Learned) Joined() (all Learned) {
 	if l == nil {
-		return nil
+		return all
 	}
-	all := slices.Clone(l.Files)
+	all.Files, all.Dropped = slices.Clone(l.Files), slices.Clone(l.Dropped)
 	for _, earlier := range l.Earlier {
-		all = append(all, earlier.All()...)
+		joined := earlier.Joined()
+		all.Files, all.Dropped = append(all.Files, joined.Files...), append(all.Dropped, joined.Dropped...)
 	}
 	return all
 }

@@ -103,7 +103,7 @@ func setsOf(split *weirv1.Step, settings map[string]json.RawMessage) map[string]
 func (c *call) addReplayedFiles(ctx context.Context, run *weirv1.Run, replayed *weirv1.ReplayedJob, sources ...*weirv1.Run) error {
 	objects := cas.New(ownership.StoreOfRun(c.Term, sources[0]))
 	var stored cas.File
-	var listed []dataloader.File
+	var listed struct{ Files []dataloader.File }
 	if err := json.Unmarshal([]byte(replayed.Files), &stored); err != nil {
 		return err
 	}
@@ -115,7 +115,7 @@ func (c *call) addReplayedFiles(ctx context.Context, run *weirv1.Run, replayed *
 		return fmt.Errorf("the list of its files cannot be read: %w", err)
 	}
 	digests := make(map[string]string)
-	for _, f := range listed {
+	for _, f := range listed.Files {
 		digests[f.Path] = f.SHA256
 	}
 	added := make(map[string]bool)
