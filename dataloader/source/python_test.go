@@ -120,7 +120,7 @@ func checkNumbers(t *testing.T, got records, byID map[float64]map[string]any) {
 	for _, name := range got.names {
 		isFeature := slices.ContainsFunc(features, func(f model.Feature) bool { return f.Name == name })
 		hasValues := slices.ContainsFunc(slices.Collect(maps.Values(byID)), func(row map[string]any) bool { return row[name] != nil })
-		if !isFeature && hasValues && name != "id" && slices.Contains(numeric, name) {
+		if !isFeature && hasValues && name != "id" && slices.Contains(numeric, name) && !slices.Contains(stored.UnusedDates, name) {
 			t.Errorf("column %s is not a feature", name)
 		}
 	}

@@ -81,8 +81,8 @@ type Machine struct {
 	awaitingLeader map[string]bool
 	// inLine holds the runs of Line. Restore rebuilds it.
 	inLine map[string]bool
-	jobs           *jobIndex
-	lookup         *index
+	jobs   *jobIndex
+	lookup *index
 	// changes describes the last applied entry.
 	changes Changes
 	// events collects the events of the entry that is being applied.

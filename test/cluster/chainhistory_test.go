@@ -141,7 +141,9 @@ func (m *month) finish(run *weirv1.Run, day int) error {
 		return fmt.Errorf("day %d: %s", day, describe(run))
 	}
 	read := maps.Clone(m.present)
-	maps.DeleteFunc(read, func(other int, _ []string) bool { return m.delivered[other] == nil || (!m.isCumulative && other != day) })
+	maps.DeleteFunc(read, func(other int, _ []string) bool {
+		return m.delivered[other] == nil || (!m.isCumulative && other != day)
+	})
 	m.before, m.unwanted = m.syllabus, ""
 	m.syllabus, m.lastCorrects = m.syllabus.after(m.loop, read)
 	m.nights, m.heads = append(m.nights, run), append(m.heads, m.head().Version)

@@ -91,7 +91,7 @@ func TestFileThatIsWrittenAgain(t *testing.T) {
 		today := filepath.Join(data.dir, "today.csv")
 		lessons := a.lessonsOf([]int{1}, []int{2}, []int{3}, []int{4})
 		a.learn(writeTable(t, today, lessons[0].days[1]))
-		a.learn(writeTable(t, today, lessons[1].days[2]))                                   // unrelated records
+		a.learn(writeTable(t, today, lessons[1].days[2]))                                    // unrelated records
 		a.learn(writeTable(t, today, slices.Concat(lessons[1].days[2], lessons[2].days[3]))) // further records
 		a.wantChain(lessons[:3])
 		rolling := writeTable(t, today, slices.Concat(lessons[2].days[3], lessons[3].days[4]))

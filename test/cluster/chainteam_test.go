@@ -47,7 +47,9 @@ func withLateClicks(records []string, seed uint64) []string {
 }
 
 // dateOf returns the date of a day. Virtual time starts on day 0.
-func dateOf(day int) string { return time.Date(2000, 1, 1+day, 0, 0, 0, 0, time.UTC).Format(time.DateOnly) }
+func dateOf(day int) string {
+	return time.Date(2000, 1, 1+day, 0, 0, 0, 0, time.UTC).Format(time.DateOnly)
+}
 
 // logs is a directory of daily partitions, with the file names that Spark would use.
 type logs struct {

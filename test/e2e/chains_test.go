@@ -178,3 +178,44 @@ func (a *planeAgents) awaitDeployingRun(version uint64) *weirv1.Run {
 	a.t.Fatalf("version %d does not serve: %s", version, a.runsSnapshot())
 	return nil
 }
+
+// TestDailyExample follows "A nightly loop" in docs/guides/retraining.md.
+func TestDailyExample(t *testing.T) {
+	t.Parallel()
+	c, logs := newCluster(t), t.TempDir()
+	example := absPath(t, "..", "..", "examples", "synthetic-ctr", "daily.yaml")
+	synthesize := func(day int) (path string) {
+		path = writeTestFile(t, filepath.Join(logs, fmt.Sprintf("day=2026-03-%02d", day), "part-0.csv"), "")
+		c.outputOrFail(t, "data", "synth", path, "--records", "100000", "--offset", fmt.Sprint(100_000*(day-1)))
+		return path
+	}
+	night := func(run uint64) *runRecord {
+		c.outputOrFail(t, "schedule", "trigger", "daily-clicks")
+		for deadline := time.Now().Add(hang.Timeout); !strings.Contains(c.outputOrFail(t, "deployment", "show", "clicks"), "in canary step 1"); {
+			if time.Now().After(deadline) {
+				t.Fatalf("no canary has started\n%s", c.weir(t, "run", "show", fmt.Sprint(run)).stdout)
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
+		c.outputOrFail(t, "deployment", "promote", "clicks")
+		return c.awaitSuccess(t, run)
+	}
+	synthesize(1)
+	c.mustSucceed(t, example, "-p", "logs="+logs)
+	c.outputOrFail(t, "schedule", "add", example, "-p", "logs="+logs)
+	second := synthesize(2)
+	night(2)
+
+	content, err := os.ReadFile(second)
+	if err != nil {
+		t.Fatal(err)
+	}
+	lines := strings.Split(string(content), "\n")
+	for i := 299; i < len(lines)-1; i += 300 {
+		lines[i] = lines[i][:len(lines[i])-1] + "1"
+	}
+	writeTestFile(t, second, strings.Join(lines, "\n"))
+	night(3).step(t, "train-replay-1")
+	c.mustExit(t, true, "model ls", "3 (replay)", "4 champion clicks")
+	c.outputOrFail(t, "schedule", "rm", "daily-clicks")
+}

@@ -284,7 +284,7 @@ func TestTeamsCannotAccessEachOthersData(t *testing.T) {
 	warmStart := func(from string) []string {
 		return []string{
 			`split: {operator: split, with: {data: ` + input + `, label: kind}}`,
-			`train: {operator: train, with: {data: "${steps.split.train}", from: ` + from + `, optimizer_state: true, ` + trainSettings + `}}`,
+			`train: {operator: train, with: {data: "${steps.split.train}", from: ` + from + `, again: true, optimizer_state: true, ` + trainSettings + `}}`,
 		}
 	}
 	isOwner := func(p teamMember) bool {

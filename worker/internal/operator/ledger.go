@@ -25,6 +25,14 @@ func (step Step) hasLedger(data dataloader.Dataset) bool {
 	return isTable && edition.Edition(step.Spec.GetEdition()).Has(edition.LearnedRecords)
 }
 
+// withOrigin returns a set of a split with what a ledger needs to know of its origin.
+func (step Step) withOrigin(data dataloader.Dataset, setting string, listed learned.Listing) dataloader.Dataset {
+	if !step.hasLedger(data) {
+		return data
+	}
+	return learned.WithOrigin(data, setting, step.Spec.GetPeriod(), listed.Files)
+}
+
 // readLedger returns the ledger of the exported model in a directory. It returns nil if the model has none that the step's
 // team may read.
 func readLedger(ctx context.Context, step Step, prefix string) (*learned.Ledger, error) {

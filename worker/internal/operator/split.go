@@ -7,7 +7,6 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/worker/internal/learned"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -156,13 +155,7 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 		}
 		step.Logger.Info("training set downsampled", "records", train.Records)
 	}
-	withOrigin := func(data dataloader.Dataset) dataloader.Dataset {
-		if !step.hasLedger(data) {
-			return data
-		}
-		return learned.WithOrigin(data, config.Data, step.Spec.GetPeriod(), listed.Files)
-	}
-	outputs := map[string]any{"train": withOrigin(train), "test": test, "records": all, "bad_records": bad, "merged_values": merged}
+	outputs := map[string]any{"train": step.withOrigin(train, config.Data, listed), "test": test, "records": all, "bad_records": bad, "merged_values": merged}
 	if parts.Validation != nil {
 		outputs["validation"] = parts.Validation
 	}
@@ -171,7 +164,7 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 		if err != nil {
 			return nil, DataError(fmt.Errorf("all: %w", err))
 		}
-		outputs["all"] = withOrigin(whole)
+		outputs["all"] = step.withOrigin(whole, config.Data, listed)
 	}
 	return outputs, nil
 }

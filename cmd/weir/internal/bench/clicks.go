@@ -34,6 +34,8 @@ type ClicksJob struct {
 
 	// isLogistic replaces DeepFM with logistic regression.
 	isLogistic bool
+	// ignoresBaseline deploys a model that has too few records to beat a constant. Releases up to 1.3.0 lack the setting.
+	ignoresBaseline bool
 }
 
 // Cost is what one side needed for a phase of Clicks.
@@ -230,8 +232,10 @@ func (b *clicksBench) selectsSide(job ClicksJob, suffix string) bool {
 func (b *clicksBench) comparisons(ctx context.Context, messages io.Writer) (selected []clicksComparison) {
 	o := b.options
 	for _, job := range []ClicksJob{b.job, b.job.logistic()} {
+		own := job
+		own.ignoresBaseline = true
 		c := clicksComparison{
-			own: b.weirSide(job, o.Weir, "Weir "+o.Version), references: b.references(ctx, job, messages),
+			own: b.weirSide(own, o.Weir, "Weir "+o.Version), references: b.references(ctx, job, messages),
 			hasOwnRows: !job.isLogistic && o.Earlier == nil && b.selectsSide(job, ""),
 		}
 		if c.hasOwnRows || len(c.references) > 0 {

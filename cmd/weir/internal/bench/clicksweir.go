@@ -75,6 +75,9 @@ func (j ClicksJob) workflow() string {
 		"export":   `after: [evaluate], with: {model: "${steps.train.model}", name: clicks}`,
 		"deploy":   `with: {model: "${steps.export.model}"}`,
 	}
+	if j.ignoresBaseline {
+		steps["deploy"] = `with: {model: "${steps.export.model}", below_baseline: true}`
+	}
 	spec := fmt.Sprintf("apiVersion: weir/v1\nkind: Workflow\nname: clicks\nseed: %d\ninputs: {%s}\nsteps:\n", j.Seed, inputs)
 	for _, name := range j.steps() {
 		spec += fmt.Sprintf("  %s: {operator: %[1]s, %s}\n", name, strings.Join(strings.Fields(steps[name]), " "))

@@ -7,8 +7,8 @@ package jobs
 import (
 	"cmp"
 	"context"
-	"slices"
 	"maps"
+	"slices"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
