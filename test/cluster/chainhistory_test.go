@@ -9,6 +9,7 @@ import (
 	"slices"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/test/budget"
@@ -350,6 +351,7 @@ func (h history) play(t *testing.T) (problem error) {
 		m.loop.alias, m.loop.optimizer = h.alias, h.optimizer
 		if h.hasTeams {
 			retraining{m.cluster, m.admin}.addTeam()
+			<-time.After(10 * time.Second) // The agents reconnect.
 		}
 		m.arrive(1)
 		m.reschedule()
