@@ -2401,6 +2401,8 @@ export interface components {
             complete?: boolean;
             /** @description The records that count as learned in addition to those of the base model, as JSON. */
             learned?: string;
+            /** @description The data has nothing that the base model has not learned, so the step is skipped. */
+            nothing_new?: boolean;
             /** @description The step whose model is the base, while a replay is in progress. */
             replay?: string;
             /** @description How often the step has been revised. */
