@@ -53,7 +53,7 @@ func TestScheduleReportsMissingTriggerSources(t *testing.T) {
 func TestScheduleListShowsASuspension(t *testing.T) {
 	const problem = "its owner lea was removed from the cluster"
 	row := listSchedules([]*weirv1.Schedule{{Name: "nightly", User: "lea", Paused: true, Suspended: problem, Problem: problem}}, time.Now()).Rows[0]
-	if row[2] != "suspended" || row[5] != problem || row[9] != "lea" {
+	if row[2] != "suspended" || row[6] != problem || row[10] != "lea" {
 		t.Errorf("row %q", row)
 	}
 }
