@@ -111,7 +111,7 @@ var options = []option{
 	// Earlier jobs.
 	warm,
 	warm + "train.optimizer_state: false",
-	warm + "train.again: true",
+	warm + "train.again: true; train.changed_data: train",
 	"final.refit: '${steps.train.model}'; final.data: '${steps.split.all}'",
 	"train.fork.skip_steps: [{first: 2, last: 2}]",
 	"train.fork.skip_records: [{record: <1|17>}]",
