@@ -194,7 +194,7 @@ func (r *replacement) evaluations() (steps []*weirv1.Step) {
 		return name == r.target.Step || isTarget(proc.FindStep(r.request.run, name).GetOutputs()["digest"])
 	}
 	for _, step := range r.request.run.Steps {
-		// A large model is a stored object in the settings, so only the result of a step tells which one it has evaluated.
+		// A large model is a stored object in the settings, so only the result of a step shows which one it has evaluated.
 		evaluatesTarget := isTarget(step.Outputs["model_digest"]) || (proc.IsActive(step) && slices.ContainsFunc(step.Needs, hasMadeTarget))
 		if traits := workflow.TraitsOf(step.Operator); traits.Scores && !traits.Compares && evaluatesTarget {
 			steps = append(steps, step)

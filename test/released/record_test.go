@@ -25,7 +25,7 @@ var record = flag.Bool("record", false, "make the recordings that do not exist y
 
 func TestPythonRecord(t *testing.T) {
 	if !*record {
-		t.Skip("needs -record")
+		t.Skip("it writes the recordings of a release, and runs only with -record; see docs/internals/releasing.md")
 	}
 	for _, e := range introductions(t, "Edition") {
 		ifMissing(t, datasetsDir, fmt.Sprint("edition-", e.number), func(t *testing.T, archive string) { recordDatasets(t, e, archive) })

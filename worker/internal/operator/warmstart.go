@@ -27,7 +27,7 @@ type Revision struct{ *weirv1.JobRevision }
 func (r Revision) Error() string { return r.Reason }
 
 // CheckWarmStart compares a training job with what its base model has learned, and with the precedents of its chain. It
-// returns nil if the job can train as its settings say, and may return a Revision. Only the first processes of an attempt
+// returns nil if the job can train with its settings, and may return a Revision. Only the first processes of an attempt
 // read any data for this.
 func CheckWarmStart(ctx context.Context, step Step, config workflow.TrainConfig) error {
 	c := &warmStartCheck{step: step, config: config, precedents: step.Spec.GetPrecedents()}
