@@ -333,6 +333,9 @@ func (s *splitter) schema() model.Schema {
 	if s.Edition.Has(edition.InformedStart) && !schema.IsNumber() {
 		schema.ClassRecords = s.classRecords()
 	}
+	if s.Edition.Has(edition.PositiveClasses) && s.Classes == nil && s.Threshold == nil {
+		schema.Positive = model.ChoosePositive(schema.Classes, schema.ClassRecords)
+	}
 	if s.Weight != "" && !schema.IsNumber() {
 		schema.ClassWeights = sumByClass(s, s.classWeights)
 	}

@@ -18,6 +18,8 @@ type Signature struct {
 	Outputs []Port `json:"outputs"`
 	// Classes lists the classes in the order of their probabilities. It is empty for regression.
 	Classes []string `json:"classes,omitempty"`
+	// Positive is that of the Schema, for a model that Weir trained.
+	Positive Positive `json:"-"`
 	// Label is the column that an imported model predicts, if it was named at registration.
 	Label string `json:"label,omitempty"`
 	// Labels lists the labels of a multi-task model that Weir trained. Each label is an output with one number per
@@ -104,7 +106,7 @@ func (s Schema) Signature() (*Signature, error) {
 	if err != nil {
 		return nil, err
 	}
-	signature := &Signature{Classes: s.Classes}
+	signature := &Signature{Classes: s.Classes, Positive: s.Positive}
 	for _, f := range s.Numeric() {
 		signature.Inputs = append(signature.Inputs, Port{Name: f.Name, Datatype: DatatypeFloat, Kind: KindNumber, Optional: f.Optional()})
 	}

@@ -219,6 +219,8 @@ type Schema struct {
 	Unlabeled bool `json:"unlabeled,omitempty"`
 	// Classes are the values of the label in the order of the model's outputs.
 	Classes []string `json:"classes,omitempty"`
+	// Positive applies to two classes. A warm start and a refit keep that of their earlier model, once it has one.
+	Positive Positive `json:"positive,omitempty"`
 	// ClassRecords is the number of training records of each class. It is nil in the first edition.
 	ClassRecords []int `json:"class_records,omitempty"`
 	// ClassWeights is the total weight of the training records of each class. It is nil without Weight.

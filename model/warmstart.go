@@ -119,7 +119,7 @@ func (s Schema) join(earlier Schema, isProgram bool) (next Schema, notes []strin
 		return next, notes, nil
 	}
 	var added []string
-	next.Classes = slices.Clone(earlier.Classes)
+	next.Classes, next.Positive = slices.Clone(earlier.Classes), earlier.Positive
 	next.ClassRecords = make([]int, len(earlier.Classes))
 	next.ClassWeights = nil
 	if s.ClassWeights != nil {
@@ -138,6 +138,9 @@ func (s Schema) join(earlier Schema, isProgram bool) (next Schema, notes []strin
 		if i < len(s.ClassWeights) {
 			next.ClassWeights[index] = s.ClassWeights[i]
 		}
+	}
+	if earlier.Positive == NeitherIsPositive {
+		next.Positive = s.positiveAmong(next.Classes)
 	}
 	next.ClassWeights = next.ClassWeights[:min(len(next.ClassWeights), len(next.Classes))]
 	advice, others := s.caseAdvice(earlier.Classes, added)

@@ -96,6 +96,7 @@ func served(j *job, o *observation) feedback.Served {
 		Deployment: j.model.name, Version: j.model.version, ID: j.query.ID(), Shadow: j.request.Shadow, Records: j.query.Records.Count,
 		Classes: j.model.protocol.Signature().Classes, Numbers: o.numbers, Scores: o.scores,
 	}
+	s.FirstIsPositive = j.model.protocol.Signature().Positive == model.FirstIsPositive
 	if decision := j.model.protocol.Signature().Decision; decision != nil {
 		s.FirstIsPositive = decision.Class == 0
 	}

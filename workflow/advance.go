@@ -390,7 +390,7 @@ func (p *planner) queue(i int, failed bool) bool {
 		err = checkLoopValues(p.run, config)
 	}
 	if err == nil && step.Children != nil {
-		action.Children, err = childSlots(step, config, p.run.Seed)
+		action.Children, err = childSlots(p.run, step, config)
 		// An empty loop succeeds with empty lists, unless it has to choose the best of its runs.
 		if err == nil && len(action.Children) == 0 && (step.Children.Best != "" || !hasFlowRule(p.run)) {
 			return p.skip(i, "each has no values")

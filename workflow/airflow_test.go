@@ -12,7 +12,7 @@ func compileFields(fields string) (*workflow.Workflow, error) {
 	return workflow.Compile("w.yaml", "{apiVersion: weir/v1, kind: Workflow, name: w, "+fields+"}", workflow.Options{})
 }
 
-func TestAirflowTemplatesCauseAWarning(t *testing.T) {
+func TestAirflowTemplatesAreRefused(t *testing.T) {
 	for argument, want := range map[string]string{
 		"day={{ ds }}": "{{ ds }} is not expanded, because it is a template of Airflow or Argo; write ${run.interval_start_date}",
 
@@ -22,12 +22,9 @@ func TestAirflowTemplatesCauseAWarning(t *testing.T) {
 		"{{.State.Status}} {{ json . }}":            "",
 		"{{ ref('ds') }} {{ dsn }} {{ params }}":    "",
 	} {
-		w, err := compileFields(fmt.Sprintf("steps: {loop: {each: [1], steps: {x: {operator: command, with: {command: [echo, %q]}}}}}", argument))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if got := w.Warnings(); len(got) != min(len(want), 1) || (want != "" && !strings.Contains(got[0].Message, want)) {
-			t.Errorf("%s: got %v, want %q", argument, got, want)
+		_, err := compileFields(fmt.Sprintf("steps: {loop: {each: [1], steps: {x: {operator: command, with: {command: [echo, %q]}}}}}", argument))
+		if (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: got %v, want %q", argument, err, want)
 		}
 	}
 }

@@ -37,7 +37,7 @@ type childSettings struct {
 
 // childSlots returns a slot for each child run that a step will start. If an earlier attempt had the same settings, its
 // runs are kept: those that succeeded are reused, and the others are retried.
-func childSlots(step *weirv1.Step, config string, seed uint64) ([]*weirv1.Child, error) {
+func childSlots(run *weirv1.Run, step *weirv1.Step, config string) ([]*weirv1.Child, error) {
 	children := step.Children
 	var settings childSettings
 	if err := json.Unmarshal([]byte(config), &settings); err != nil {
@@ -46,7 +46,7 @@ func childSlots(step *weirv1.Step, config string, seed uint64) ([]*weirv1.Child,
 	values := []string{""}
 	if children.Loop {
 		var err error
-		if values, err = sweep.Values(settings.Each, settings.Draws, seed, step.Name); err != nil {
+		if values, err = sweep.Values(settings.Each, settings.Draws, run.Seed, step.Name); err != nil {
 			return nil, err
 		}
 	}
@@ -68,8 +68,13 @@ func childSlots(step *weirv1.Step, config string, seed uint64) ([]*weirv1.Child,
 			list[i].Each = cmp.Or(value, prev.Each)
 		}
 	}
+	if ranksByFolds(run, children, settings.Each) {
+		numberCandidates(list)
+	}
 	return list, nil
 }
+
+const notExactPrefix = "not exact: "
 
 // Report copies the state of a child run, and its outputs or failure, to its slot in the parent step.
 func Report(step *weirv1.Step, row *weirv1.Child, run *weirv1.Run) {
@@ -88,7 +93,11 @@ func Report(step *weirv1.Step, row *weirv1.Child, run *weirv1.Run) {
 		}
 		reportCurve(step.Children, row, run)
 		if run.NotExact != "" {
-			row.Reason = "not exact: " + run.NotExact
+			row.Reason = notExactPrefix + run.NotExact
+		}
+		if err := checkPositive(scoreSource(step.Children, run)); err != nil {
+			delete(row.Outputs, step.Children.Score)
+			row.Reason = err.Error()
 		}
 	} else if run.Failure != nil {
 		row.Reason = run.Failure.Message
@@ -118,7 +127,7 @@ func childrenOutcome(children *weirv1.Children) (ended bool, problem string) {
 		case BestChild(children) >= 0:
 			return true, ""
 		case len(failed) == 0:
-			return true, fmt.Sprintf("no run has a number as its %s", children.Score)
+			return true, describeMissingScores(children)
 		case len(failed) < len(children.List) && !slices.ContainsFunc(failed, func(c *weirv1.Child) bool { return !c.Pruned }):
 			return true, fmt.Sprintf("no run has a number as its %s: it is NaN or missing in every trial that finished, "+
 				"and %d of %d were pruned", children.Score, len(failed), len(children.List))
@@ -133,6 +142,22 @@ func childrenOutcome(children *weirv1.Children) (ended bool, problem string) {
 		problem = fmt.Sprintf("%d of %d runs did not succeed, the first: %s", len(failed), len(children.List), problem)
 	}
 	return true, problem
+}
+
+// describeMissingScores explains why a sweep has no winner, although all its runs have succeeded.
+func describeMissingScores(children *weirv1.Children) string {
+	problem := fmt.Sprintf("no run has a number as its %s", children.Score)
+	if len(children.List) == 0 {
+		return problem
+	}
+	first := children.List[0]
+	if first.Candidate > 0 {
+		problem = fmt.Sprintf("no candidate has a number as its %s in every fold", children.Score)
+	}
+	if first.Reason != "" && !strings.HasPrefix(first.Reason, notExactPrefix) {
+		problem += ": " + first.Reason
+	}
+	return problem
 }
 
 // describeChild describes how an unsuccessful child run ended.
@@ -151,11 +176,13 @@ func describeChild(child *weirv1.Child) string {
 }
 
 // BestChild returns the index of the best child run, or -1 if there is none. The first one wins a tie. With halving,
-// only runs of the latest round are considered.
+// only runs of the latest round are considered. In a cross-validation, it is the first fold of the candidate with the best mean.
 func BestChild(children *weirv1.Children) int {
 	best, bestScore, round := -1, 0.0, Round(children)
+	scoreOf := func(child *weirv1.Child) (float64, bool) { return childScore(children, child) }
 	for i, child := range children.GetList() {
-		if score, ok := childScore(children, child); ok && child.Round == round && (best < 0 || score > bestScore) {
+		score, ok := meanOver(FoldsOf(children, child), scoreOf)
+		if ok && child.Round == round && (best < 0 || score > bestScore) {
 			best, bestScore = i, score
 		}
 	}
@@ -199,7 +226,10 @@ func childOutput(step *weirv1.Step, output string) (string, error) {
 	child := children.List[best]
 	name, isEach := strings.CutPrefix(rest, "each")
 	if !isEach || (name != "" && name[0] != '.') {
-		return outputOf(step, child, rest)
+		if value := CandidateOutput(children, child, rest); value != "" {
+			return value, nil
+		}
+		return "", &missingValueError{fmt.Sprintf("run %d of step %s made no %s", child.Number, step.Name, rest)}
 	}
 	if name == "" {
 		return child.Each, nil

@@ -149,6 +149,11 @@ func compile(file, source string, o Options, onInput func(input string, t Type))
 	assignInputs(c.inputs, o.Inputs, &operator.Checker{Report: d.Report, Names: o.Names}, d.root.At)
 	w := c.compileWorkflow()
 	w.trainingWarnings = s.checkTrainingJobs()
+	if !o.isSubmitted && s.err() == nil {
+		for _, file := range s.order {
+			file.checkMistakes()
+		}
+	}
 	if err := s.err(); err != nil {
 		return nil, c, err
 	}

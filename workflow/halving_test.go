@@ -154,7 +154,7 @@ func TestRetryResumesInSameRound(t *testing.T) {
 	if step.State != weirv1.StepState_STEP_STATE_FAILED {
 		t.Fatalf("the step is %v after all runs have failed", step.State)
 	}
-	list, err := childSlots(step, step.Config, 0)
+	list, err := childSlots(new(weirv1.Run), step, step.Config)
 	if err != nil {
 		t.Fatal(err)
 	}

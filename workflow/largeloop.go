@@ -91,11 +91,13 @@ func (c *compiler) checkLoopSize(f syntax.Field, each any) {
 }
 
 // isLargeLoop reports whether a step with these resolved settings keeps its rows in pages. A run without a logical time
-// predates large loops, even in format 6. Its loop fails at the earlier limit, as it did when the log was written.
+// predates large loops, even in format 6. Its loop fails at the earlier limit, as it did when the log was written. So does
+// a loop that ranks by the mean over folds, which needs all its rows.
 func isLargeLoop(run *weirv1.Run, children *weirv1.Children, config string) bool {
 	var settings childSettings
 	return children.GetLoop() && hasFlowRule(run) && run.Packs && run.LogicalTime != nil && !children.Halving && children.Search == nil &&
-		json.Unmarshal([]byte(config), &settings) == nil && settings.Draws == 0 && sweep.IsLarge(syntax.DecodeOrNil(string(settings.Each)))
+		json.Unmarshal([]byte(config), &settings) == nil && settings.Draws == 0 && sweep.IsLarge(syntax.DecodeOrNil(string(settings.Each))) &&
+		!ranksByFolds(run, children, settings.Each)
 }
 
 // openLargeLoop returns the action that queues a large loop. If an earlier attempt had the same settings, the items
@@ -122,7 +124,7 @@ func loopProblem(children *weirv1.Children) string {
 	case !loops.IsComplete(children), children.Best == "" && (failed == 0 || children.MaxFailures != nil), BestChild(children) >= 0:
 		return ""
 	case failed == 0:
-		return fmt.Sprintf("no run has a number as its %s", children.Score)
+		return describeMissingScores(children)
 	}
 	if i := slices.IndexFunc(children.List, loops.IsFailure); i >= 0 {
 		problem += ", the first: " + describeChild(children.List[i])

@@ -3,57 +3,9 @@ package workflow
 import (
 	"slices"
 
-	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/workflow/internal/operator"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
-
-// FoldVariable is the loop variable that makes a loop a cross-validation.
-const FoldVariable = "fold"
-
-// isCrossValidation reports whether a step is a loop whose variable FoldVariable selects the fold of a split in its
-// body.
-func isCrossValidation(step *syntax.Node) bool {
-	return step.Get("each").Get(FoldVariable) != nil && slices.ContainsFunc(step.Get("steps").FieldsOrNil(), func(f syntax.Field) bool {
-		return operator.OfStep(f.Value).Splits && f.Value.Get("with").Get("fold").StringValue() == "${each."+FoldVariable+"}"
-	})
-}
-
-// recordFoldMetrics makes a cross-validation record the metrics of its evaluate steps, even if no step references
-// them, so that clients can summarize them.
-func recordFoldMetrics(step *syntax.Node, sig *signature) {
-	if !isCrossValidation(step) {
-		return
-	}
-	for name, inner := range sig.steps {
-		if op := inner.operator; op != nil && op.Scores && !op.Compares && !inner.isLoop {
-			for _, output := range op.Outputs {
-				if output.Kind == Number {
-					addUsedOutput(sig.children, name+"."+output.Name)
-				}
-			}
-		}
-	}
-}
-
-// isFoldMetric reports whether recordFoldMetrics may have requested the outputs of a step. It requests all metrics, and
-// the model determines which of them exist.
-func isFoldMetric(run *weirv1.Run, step *weirv1.Step) bool {
-	return hasFlowRule(run) && run.Around["each."+FoldVariable] != "" && operator.TraitsOf(step.Operator).Scores
-}
-
-// checkFolds warns about the settings of a sweep that treat a fold as if it were a hyperparameter.
-func checkFolds(step syntax.Field, p *syntax.Reporter) {
-	if !isCrossValidation(step.Value) {
-		return
-	}
-	if best := step.Value.Get("best"); best != nil {
-		p.Report(best.At, "'best' selects the run with the easiest fold, not the best mean over the folds; remove it, and compare the means in 'weir run show'")
-	}
-	if search := step.Value.Get("search"); search != nil {
-		p.Report(search.At, "'search' can leave out folds, so the means of the candidates are not comparable; remove it to run every fold")
-	}
-}
 
 // keepMissingForTrees sets "missing: keep" in each split that lacks the setting and is used to train only trees.
 // Otherwise the split would reject records that trees can use.

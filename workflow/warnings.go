@@ -5,11 +5,9 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/model"
-	"github.com/weir-ml/weir/workflow/internal/airflow"
 	"github.com/weir-ml/weir/workflow/internal/operator"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
@@ -31,13 +29,8 @@ func (w *Workflow) Warnings() []Problem {
 		if !w.document.root.Mentions("inputs." + f.Name) {
 			p.Report(f.At, "input %s is never used, so its value has no effect; reference it as ${inputs.%s}", f.Name, f.Name)
 		}
-		checkTemplates(f.Value.Get("default"), p)
 	}
 	for _, step := range allSteps(w.document.root) {
-		checkBest(step, p)
-		checkPruningOrder(step, p)
-		checkFolds(step, p)
-		checkTemplates(step.Value.Get("with"), p)
 		w.checkImage(step, p)
 		operator.ReportWarnings(step, p)
 	}
@@ -45,77 +38,6 @@ func (w *Workflow) Warnings() []Problem {
 	checkSpelling(w.document.root, p)
 	found, _ := p.Err().(Problems)
 	return append(found, w.trainingWarnings...)
-}
-
-// checkTemplates warns of the templates of Airflow and Argo within n, which may be nil.
-func checkTemplates(n *syntax.Node, p *syntax.Reporter) {
-	if n == nil {
-		return
-	}
-	text := n.StringValue()
-	for _, t := range airflow.Templates(text) {
-		p.Report(n.Subspan(text, t.Start, t.End), "%s is not expanded, because it is a template of Airflow or Argo; %s",
-			syntax.Shorten(text[t.Start:t.End]), t.Advice)
-	}
-	for _, item := range n.Items {
-		checkTemplates(item, p)
-	}
-	for _, f := range n.Fields {
-		checkTemplates(f.Value, p)
-	}
-}
-
-// checkBest warns if the "best" of a loop would select the worst run.
-func checkBest(step syntax.Field, p *syntax.Reporter) {
-	best := step.Value.Get("best")
-	if best == nil {
-		return
-	}
-	order, output, metric := splitRanking(best.Text)
-	if inner := step.Value.Get("steps").Get(strings.TrimSuffix(output, ".score")); metric == "score" && operator.OfStep(inner).BuiltInLoop() {
-		metric = scoreOf(inner.Get("with"))
-	}
-	isLoss := slices.Contains([]string{"log_loss", "rmse", "mae", "loss", "perplexity", "calibration_error"}, metric)
-	isScore := slices.Contains([]string{"accuracy", "auc", "group_auc", "precision", "recall", "f1", "average_precision", "ndcg", "r2"}, metric)
-	switch {
-	case order == bestHighest && isLoss:
-		p.Report(best.At, "'best' would select the worst run, because lower %s is better; write 'best: %s %s'", metric, bestLowest, output)
-	case order == bestLowest && isScore:
-		p.Report(best.At, "'best' would select the worst run, because higher %s is better; write 'best: %s %s'", metric, bestHighest, output)
-	}
-}
-
-// checkPruningOrder warns if "prune" and "best" rank trials by the same metric in opposite directions.
-func checkPruningOrder(step syntax.Field, p *syntax.Reporter) {
-	best := step.Value.Get("best")
-	prune := step.Value.Get("search").Get("prune").Get("metric")
-	if best == nil || prune == nil {
-		return
-	}
-	bestOrder, _, score := splitRanking(best.Text)
-	order, logged, metric := splitRanking(prune.Text)
-	if order != bestOrder && strings.TrimPrefix(metric, "validation_") == strings.TrimPrefix(score, "validation_") {
-		p.Report(prune.At, "'prune' keeps the trials with the %s %s, but 'best' selects the %s, so the best trials would be pruned; "+
-			"use one direction for both, such as 'metric: %[3]s %[4]s'", order, metric, bestOrder, logged)
-	}
-}
-
-// splitRanking splits a setting such as "lowest train.loss" or "lowest min(train.loss)" into "lowest", "train.loss" and "loss".
-func splitRanking(text string) (order, output, metric string) {
-	order, output, _ = strings.Cut(text, " ")
-	_, output = splitScore(output)
-	return order, output, output[strings.LastIndex(output, ".")+1:]
-}
-
-// scoreOf returns the metric behind the output "score" of a train step, as far as its settings determine it.
-func scoreOf(training *syntax.Node) string {
-	if score := training.Get("score"); score != nil {
-		return score.Text
-	}
-	if loss := training.Get("model").Get("loss"); loss != nil && model.LossNamed(loss.Text).RanksOnly() {
-		return "auc"
-	}
-	return "log_loss" // or rmse; lower is better for both
 }
 
 // allSteps returns the steps of a workflow or of a step, at any depth. Each step precedes the steps that it contains.

@@ -298,8 +298,12 @@ func (t *Top) ScoreIndex(names []string, byDefault string) (int, error) {
 	return index, nil
 }
 
-// PositiveClass returns the second of two classes in the order that clients see, or "".
+// PositiveClass returns the class by which a model with two classes ranks, or "". Unless the model has chosen its first
+// class, it is the second in the order that clients see.
 func (m *Model) PositiveClass() string {
+	if m.signature.Positive == model.FirstIsPositive {
+		return m.signature.Classes[0]
+	}
 	if classes := m.public.Classes; len(classes) == 2 {
 		return classes[1]
 	}

@@ -49,15 +49,25 @@ func newRetraining(t *testing.T) retraining {
 	return retraining{c, c.client(secret)}
 }
 
-// run returns the outputs and the notes of a workflow's steps.
-func (c retraining) run(steps string, tables map[string][]string) (outputs map[string]string, notes string) {
-	c.t.Helper()
+func (c retraining) request(steps string, tables map[string][]string) *weirv1.SubmitRunRequest {
 	spec, inputs := "apiVersion: weir/v1\nkind: Workflow\nname: costs\ninputs:\n", make(map[string]string)
 	for name, lines := range tables {
 		spec, inputs[name] = spec+"  "+name+": {type: file}\n", costsInput(c.t, lines)
 	}
-	request := &weirv1.SubmitRunRequest{Spec: spec + "steps:" + steps, Inputs: inputs, OwnFolders: true}
-	run := c.runToEnd(c.api, request, weirv1.RunState_RUN_STATE_SUCCEEDED)
+	return &weirv1.SubmitRunRequest{Spec: spec + "steps:" + steps, Inputs: inputs, OwnFolders: true}
+}
+
+// fail returns the step at which a workflow fails, and the message.
+func (c retraining) fail(steps string, tables map[string][]string) string {
+	c.t.Helper()
+	failure := c.runToEnd(c.api, c.request(steps, tables), weirv1.RunState_RUN_STATE_FAILED).Failure
+	return failure.Step + ": " + failure.Message
+}
+
+// run returns the outputs and the notes of a workflow's steps.
+func (c retraining) run(steps string, tables map[string][]string) (outputs map[string]string, notes string) {
+	c.t.Helper()
+	run := c.runToEnd(c.api, c.request(steps, tables), weirv1.RunState_RUN_STATE_SUCCEEDED)
 	outputs = make(map[string]string)
 	for _, step := range run.Steps {
 		for name, value := range step.Outputs {
@@ -268,7 +278,7 @@ func TestWarmStartUnderAnotherNameKnowsTheRecordsOfItsBase(t *testing.T) {
 	})
 }
 
-func TestExportWarnsOfARuinedRefit(t *testing.T) {
+func TestExportRefusesARuinedRefit(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newRetraining(t)
@@ -278,9 +288,9 @@ func TestExportWarnsOfARuinedRefit(t *testing.T) {
 			if _, notes := c.run(steps, map[string][]string{"data": costs(1)}); strings.Contains(notes, "export:") {
 				t.Errorf("%s: a healthy refit has the notes %q", settings, notes)
 			}
-			_, notes := c.run(steps, map[string][]string{"data": append(costs(1), "1,web,0.5,1000000")})
-			if !strings.Contains(notes, "export: the refit is much worse") {
-				t.Errorf("%s: with an extreme label in the test set, the notes are %q", settings, notes)
+			failure := c.fail(steps, map[string][]string{"data": append(costs(1), "1,web,0.5,1000000")})
+			if !strings.HasPrefix(failure, "export: the refit is much worse") {
+				t.Errorf("%s: with an extreme label in the test set, the failure is %q", settings, failure)
 			}
 		}
 	})

@@ -3152,7 +3152,10 @@ type Child struct {
 	// the next field.
 	CurveBest *float64 `protobuf:"fixed64,2400,opt,name=curve_best,json=curveBest,proto3,oneof" json:"curve_best,omitempty"`
 	// Which weights the metric describes.
-	ScoreOrigin   MetricOrigin `protobuf:"varint,2401,opt,name=score_origin,json=scoreOrigin,proto3,enum=weir.v1.MetricOrigin" json:"score_origin,omitempty"`
+	ScoreOrigin MetricOrigin `protobuf:"varint,2401,opt,name=score_origin,json=scoreOrigin,proto3,enum=weir.v1.MetricOrigin" json:"score_origin,omitempty"`
+	// In a loop with "best" and a variable "fold": a number from 1, shared by the runs that differ only in their fold. They are
+	// ranked together, by their mean score. Since log format 12.
+	Candidate     uint32 `protobuf:"varint,3550,opt,name=candidate,proto3" json:"candidate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3276,6 +3279,13 @@ func (x *Child) GetScoreOrigin() MetricOrigin {
 		return x.ScoreOrigin
 	}
 	return MetricOrigin_METRIC_ORIGIN_UNSPECIFIED
+}
+
+func (x *Child) GetCandidate() uint32 {
+	if x != nil {
+		return x.Candidate
+	}
+	return 0
 }
 
 // Member is a task that holds replicas or partitions.
@@ -8124,7 +8134,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"timeout_ms\x18\n" +
 	" \x01(\x04R\ttimeoutMs\x12\x18\n" +
 	"\ahalving\x18\x14 \x01(\bR\ahalving\x12(\n" +
-	"\x06search\x18\xb6\a \x01(\v2\x0f.weir.v1.SearchR\x06search\"\xe9\x03\n" +
+	"\x06search\x18\xb6\a \x01(\v2\x0f.weir.v1.SearchR\x06search\"\x88\x04\n" +
 	"\x05Child\x12\x15\n" +
 	"\x06run_id\x18\x01 \x01(\tR\x05runId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12'\n" +
@@ -8139,7 +8149,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\brecorded\x18\xb7\a \x01(\bR\brecorded\x12#\n" +
 	"\n" +
 	"curve_best\x18\xe0\x12 \x01(\x01H\x00R\tcurveBest\x88\x01\x01\x129\n" +
-	"\fscore_origin\x18\xe1\x12 \x01(\x0e2\x15.weir.v1.MetricOriginR\vscoreOrigin\x1a:\n" +
+	"\fscore_origin\x18\xe1\x12 \x01(\x0e2\x15.weir.v1.MetricOriginR\vscoreOrigin\x12\x1d\n" +
+	"\tcandidate\x18\xde\x1b \x01(\rR\tcandidate\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\r\n" +

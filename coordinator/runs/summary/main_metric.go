@@ -132,7 +132,7 @@ func sweepScore(step *weirv1.Step) (name string, value float64, ok bool) {
 	if best < 0 {
 		return "", 0, false
 	}
-	value, err := strconv.ParseFloat(step.Children.List[best].Outputs[step.Children.Score], 64)
+	value, err := strconv.ParseFloat(workflow.CandidateOutput(step.Children, step.Children.List[best], step.Children.Score), 64)
 	return step.GetName() + "." + step.Children.Score, value, err == nil
 }
 

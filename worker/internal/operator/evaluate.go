@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/edition"
@@ -75,6 +74,9 @@ func evaluatePredictions(ctx context.Context, step Step, config workflow.Evaluat
 		outputs["unknown_share"] = float64(s.unknown) / float64(s.categorical)
 	}
 	s.correctCalibration(outputs, s.collected)
+	if s.isPositiveAssumed {
+		outputs[workflow.AssumedPositiveOutput] = s.collected.Classes[1]
+	}
 	if err := s.addRequested(step, outputs); err != nil {
 		return nil, err
 	}
@@ -114,16 +116,21 @@ func absentClasses(table *dataloader.Table, classes []string) (absent []string) 
 	if len(classes) > maxClasses {
 		return nil
 	}
-	seen := make([]bool, len(classes))
-	for first := 0; first < table.Records() && slices.Contains(seen, false); first += scoreBlock {
-		for _, label := range table.Block(first, min(first+scoreBlock, table.Records())).Labels {
-			seen[label] = true
-		}
-	}
-	for i, class := range classes {
-		if !seen[i] {
-			absent = append(absent, class)
+	for i, records := range countClasses(table, len(classes)) {
+		if records == 0 {
+			absent = append(absent, classes[i])
 		}
 	}
 	return absent
+}
+
+// countClasses returns the number of records of each class.
+func countClasses(table *dataloader.Table, numClasses int) []int {
+	records := make([]int, numClasses)
+	for first := 0; numClasses > 0 && first < table.Records(); first += scoreBlock {
+		for _, label := range table.Block(first, min(first+scoreBlock, table.Records())).Labels {
+			records[label]++
+		}
+	}
+	return records
 }

@@ -74,7 +74,9 @@ func runExport(ctx context.Context, step Step, _ json.RawMessage) (map[string]an
 
 // exportTrained exports a model that Weir has trained.
 func exportTrained(ctx context.Context, step Step, trained model.Trained, name string) (map[string]any, error) {
-	checkRefit(ctx, step, trained)
+	if err := checkRefit(ctx, step, trained); err != nil {
+		return nil, err
+	}
 	b, m, err := readTrained(ctx, step, trained)
 	if err != nil {
 		return nil, err

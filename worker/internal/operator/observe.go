@@ -23,7 +23,7 @@ func (s *Scorer) collect(data dataloader.Dataset) *evaluation.Records {
 		r.Task = evaluation.Binary
 	}
 	r.Grow(min(s.Table.Records(), r.Capacity()))
-	s.collected = r
+	s.collected, s.storedPositive = r, data.Schema.Positive
 	return r
 }
 

@@ -5,14 +5,15 @@ import (
 
 	"github.com/weir-ml/weir/internal/model/evaluation"
 	"github.com/weir-ml/weir/internal/runtime/scoring"
+	"github.com/weir-ml/weir/model"
 )
 
 // choosePositive makes the positive class the second class of s.collected, which must be empty. The positive class is the
-// class with the given name, or else the class of the model's decision threshold, or else the model's second class.
+// class with the given name, or else the class of the model's decision threshold, or else s.storedPositive.
 func (s *Scorer) choosePositive(name string) (err error) {
 	records, positive := s.collected, 1
 	switch decision := s.Predictor.Info().Decision; {
-	case name != "" && records.Task != evaluation.Binary:
+	case name != "" && len(records.Classes) != 2:
 		return Permanent(fmt.Errorf("positive: only a binary classifier has a choice of its positive class, but this is a %s model; remove the setting",
 			records.Task))
 	case name != "":
@@ -23,12 +24,26 @@ func (s *Scorer) choosePositive(name string) (err error) {
 		positive = scoring.OwnClass(first, 0)
 	case decision != nil:
 		positive = decision.Class
+	case len(records.Classes) != 2:
+	case s.storedPositive == model.FirstIsPositive:
+		positive = 0
+	case s.storedPositive == model.NeitherIsPositive:
+		s.isPositiveAssumed = true
 	}
 	if positive == 0 {
 		records.Classes = []string{records.Classes[1], records.Classes[0]}
 		s.swapped, err = scoring.WithClasses(s.Predictor, records.Classes)
 	}
 	return err
+}
+
+// requirePositive returns an error if choosePositive has had to assume the class. what names the decision that depends on it.
+func (s *Scorer) requirePositive(what, remedy string) error {
+	if !s.isPositiveAssumed {
+		return nil
+	}
+	classes := s.collected.Classes
+	return Permanent(fmt.Errorf("%s depends on the positive class, and neither %q nor %q is clearly rarer; %s", what, classes[0], classes[1], remedy))
 }
 
 // positive returns the index of the positive class in the classes of s.Predictor.

@@ -85,14 +85,14 @@ func TestClassOfAThresholdStaysPositive(t *testing.T) {
 	}
 }
 
-func TestThresholdForADominantClassWarns(t *testing.T) {
+func TestImportedModelGetsThePositiveClassOfItsData(t *testing.T) {
 	f := newImportFixture(t)
-	skewed := source.PathOf(f.run("transform", object{"data": f.table, "where": "a > 0.5", "to": "skewed.csv"})["table"].(cas.File))
-	m := f.register("scikit-forest", "flag", "false", "true")
-	for positive, want := range map[string]bool{"": true, "true": false, "false": false} {
-		notes := fmt.Sprint(f.run("decision_threshold", object{"data": skewed, "model": m, "positive": positive})["notes"])
-		if strings.Contains(notes, "set 'positive'") != want {
-			t.Errorf("positive %q: got the warnings %s", positive, notes)
+	m := f.register("scikit-forest", "status", "fraud", "ok")
+	for where, want := range map[string]string{"a > 0.5": "fraud", "a < -0.5": "ok"} {
+		settings := object{"data": f.table, "where": where, "new": object{"status": "flag == 'true' ? 'ok' : 'fraud'"}, "to": "skewed.csv"}
+		skewed := source.PathOf(f.run("transform", settings)["table"].(cas.File))
+		if got := f.run("decision_threshold", object{"data": skewed, "model": m})["positive"]; got != want {
+			t.Errorf("where %s: the threshold is for %v, want %s", where, got, want)
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/model/evaluation"
 	"github.com/weir-ml/weir/internal/runtime/imported"
@@ -59,6 +60,10 @@ func openReplay(
 		return nil, data, nil, err
 	}
 	s.Table = labels.WithFeatures(outputs)
+	isTable := from.Schema.Label == ""
+	if classes := data.Schema.Classes; isTable && len(classes) == 2 && edition.Edition(step.Spec.GetEdition()).Has(edition.PositiveClasses) {
+		data.Schema.Positive = model.ChoosePositive(classes, countClasses(s.Table, len(classes)))
+	}
 	return s, data, func() { releaseTable(); stop() }, nil
 }
 

@@ -46,11 +46,16 @@ func (v *scoredModel) scoreSamples(ctx context.Context, s *Scorer, data dataload
 	records := s.collect(data)
 	records.Requested = []evaluation.Metric{m}
 	positive := ""
-	if earlier != nil && len(records.Classes) == 2 && (records.Task == evaluation.Binary || records.Classes[1] != earlier.positive) {
+	if earlier != nil && len(records.Classes) == 2 {
 		positive = earlier.positive
 	}
 	if err := s.choosePositive(positive); err != nil {
 		return err
+	}
+	if evaluation.DependsOnPositive(m.String()) {
+		if err := s.requirePositive(m.String(), "list the 'classes' in the split step, with the positive one last"); err != nil {
+			return err
+		}
 	}
 	if len(records.Classes) == 2 {
 		v.positive = records.Classes[1]

@@ -116,6 +116,10 @@ type Scorer struct {
 	// categorical counts the categorical values of the replayed predictions, and unknown counts those that the model
 	// never saw in training.
 	categorical, unknown int
+	// storedPositive is the choice of the model, or for an imported model that of the data. isPositiveAssumed is set if
+	// nothing has told choosePositive which class to take.
+	storedPositive    model.Positive
+	isPositiveAssumed bool
 	// swapped is Predictor with its two classes reordered to match s.collected. It is nil if the orders already agree.
 	swapped scoring.Model
 	// If this Scorer is a view for one label, whole and wholeData cover all labels, and unlabeled counts the records that

@@ -37,15 +37,14 @@ func runThreshold(ctx context.Context, step Step, config workflow.ThresholdConfi
 	if err := s.choosePositive(config.Positive); err != nil {
 		return nil, err
 	}
+	if err := s.requirePositive("the threshold", "set 'positive' to the class to detect"); err != nil {
+		return nil, err
+	}
 	if err := s.evaluateAll(ctx, s.Model.NewEvaluation(), data); err != nil {
 		return nil, err
 	}
 	if len(records.All()) == 0 {
 		return nil, Permanent(errNoWeight)
-	}
-	if share := shareOfPositives(records); share > dominantShare && config.Positive == "" && info.Decision == nil {
-		step.Notes.Notef("the threshold is for the class %q, which %.0f%% of the records have; if you want to detect %q, set 'positive' to it",
-			records.Classes[1], 100*share, records.Classes[0])
 	}
 	decision := model.Decision{Class: scoring.OwnClass(s.Predictor, s.positive()), Threshold: config.Value, Objective: "fixed"}
 	if config.Value == 0 {
@@ -68,19 +67,6 @@ func runThreshold(ctx context.Context, step Step, config workflow.ThresholdConfi
 	}
 	step.Logger.Info("threshold chosen", "class", records.Classes[1], "threshold", decision.Threshold, "objective", decision.Objective)
 	return outputs, nil
-}
-
-// dominantShare is the share of the records above which a class is unlikely to be the one that the user wants to detect.
-const dominantShare = 2.0 / 3
-
-// shareOfPositives returns the fraction of the records that are positive. It ignores weights, which often serve to
-// balance the classes.
-func shareOfPositives(records *evaluation.Records) float64 {
-	positives := 0
-	for _, record := range records.All() {
-		positives += int(record.Label)
-	}
-	return float64(positives) / float64(len(records.All()))
 }
 
 var errUnnamedClasses = errors.New("a decision threshold needs a classifier that names exactly two classes; " +

@@ -37,7 +37,7 @@ var _ = register(Operator{
 		Setting{Name: "min_precision", Type: Type{Kind: Number, Range: share}, Doc: "Maximize recall, with at least this precision. The step fails if no threshold achieves it."},
 		Setting{Name: "min_recall", Type: Type{Kind: Number, Range: share}, Doc: "Maximize precision, with at least this recall."},
 		Setting{Name: "value", Type: Type{Kind: Number, Range: share}, Doc: "Use this threshold, and only measure its precision and recall."},
-		Setting{Name: "positive", Type: Type{Kind: Text}, Doc: "Class to detect. Default: the class of the threshold that the model already has, or else the second class."},
+		Setting{Name: "positive", Type: Type{Kind: Text}, Doc: "Class to detect. Default: the class of the threshold that the model already has, or else the one chosen in training, such as 1, yes or the clearly rarer class."},
 		scoredHeaderSetting,
 		scoredReadSetting,
 		zeroAsMissingSetting(edition.SparseScoring),

@@ -62,6 +62,7 @@ func (c *TrainConfig) Refitted(m model.Trained) model.Trained {
 	if d := c.Refit.Decision; d != nil {
 		m = m.WithDecision(*d)
 	}
+	m.Schema.Positive = c.Refit.Schema.Positive
 	m.Refit = &model.Refit{Of: c.Refit.Digest, EarlierRecords: trainingRecords(c.Refit), Records: c.Data.Records}
 	if c.Data.Schema.Edition.Has(edition.CheckedRefits) {
 		o := c.Refit

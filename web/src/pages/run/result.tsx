@@ -7,7 +7,7 @@ import { Empty, Figure, formatNumber, formatPercent, Notice, QueryView, Skeleton
 import Evaluation from './evaluation'
 import { isComparison, isEvaluation, isSearch, outputsOf } from './opening'
 import { useRewindMarks } from './rewind'
-import { bestOf, formatLoopValue } from './steps'
+import { bestOf, formatLoopValue, meanScore } from './steps'
 import type { Run, Step } from './types'
 import { baselineName, type CompareSettings, type Comparison, describeVerdict } from './verdict'
 import './metrics.css'
@@ -133,8 +133,9 @@ function BestTrial({ run, step }: { run: Run; step: Step }) {
         Best of {formatNumber(pages?.total ?? list.length)} trials: {formatLoopValue(best.each)}
       </h2>
       <p>
-        <Link href={`/runs/${best.number}`}>Run {best.number}</Link> has the {direction} {score},{' '}
-        <Figure value={Number(best.outputs?.[score])} />. <Link href={`/compare?runs=${run.number}`}>Compare the trials</Link>
+        <Link href={`/runs/${best.number}`}>Run {best.number}</Link>{' '}
+        {best.candidate ? `and its other folds have the ${direction} mean` : `has the ${direction}`} {score},{' '}
+        <Figure value={meanScore(step.children, best)} />. <Link href={`/compare?runs=${run.number}`}>Compare the trials</Link>
       </p>
       <QueryView query={query} rows={8}>
         {(response) => response.run && <Model run={response.run} step="" optional />}

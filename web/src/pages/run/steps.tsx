@@ -244,14 +244,24 @@ function LargeItem({ step, item, best }: { step: Step; item: Item; best?: Item }
   )
 }
 
+type Child = NonNullable<NonNullable<Step['children']>['list']>[number]
+
+/** meanScore returns the score by which a sweep ranks a child run: in a cross-validation, the mean over its candidate's folds. */
+export function meanScore(children: Step['children'], child: Child): number {
+  const { list = [], score = '' } = children ?? {}
+  const folds = child.candidate ? list.filter((other) => other.candidate === child.candidate) : [child]
+  const scores = folds.map((fold) => (fold.state === 'succeeded' ? Number(fold.outputs?.[score]) : Number.NaN))
+  return scores.reduce((sum, value) => sum + value, 0) / scores.length
+}
+
 /** bestOf returns the child run that a sweep selected: the best of its last round, or the first of them in a tie. */
 export function bestOf(children: Step['children']) {
-  const { list = [], score = '', best } = children ?? {}
+  const { list = [], best } = children ?? {}
   if (!best) return undefined
   const last = Math.max(0, ...list.map((child) => child.round ?? 0))
-  const merit = (child: (typeof list)[number]) => Number(child.outputs?.[score]) * (best === 'lowest' ? -1 : 1)
-  const scored = list.filter((child) => child.state === 'succeeded' && (child.round ?? 0) === last && !Number.isNaN(merit(child)))
-  return scored.reduce<(typeof list)[number] | undefined>((top, child) => (top && merit(top) >= merit(child) ? top : child), undefined)
+  const merit = (child: Child) => meanScore(children, child) * (best === 'lowest' ? -1 : 1)
+  const scored = list.filter((child) => (child.round ?? 0) === last && !Number.isNaN(merit(child)))
+  return scored.reduce<Child | undefined>((top, child) => (top && merit(top) >= merit(child) ? top : child), undefined)
 }
 
 function score(value: unknown): string {

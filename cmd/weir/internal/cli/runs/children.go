@@ -41,11 +41,21 @@ func describeChildren(children *weirv1.Children) string {
 		text += fmt.Sprintf(", %d stopped early", numStoppedEarly)
 	}
 	if best := workflow.BestChild(children); best >= 0 {
-		child := children.GetList()[best]
-		text += fmt.Sprintf(", best %s %s: run %d", children.GetScore(), roundNumber(child.GetOutputs()[children.GetScore()]), child.GetNumber())
-		if child.GetEach() != "" {
-			text += " with " + describeEach(child.GetEach())
-		}
+		text += ", " + describeBest(children, children.GetList()[best])
+	}
+	return text
+}
+
+// describeBest names the winner of a sweep and its score.
+func describeBest(children *weirv1.Children, best *weirv1.Child) string {
+	score := roundNumber(workflow.CandidateOutput(children, best, children.GetScore()))
+	if best.GetCandidate() > 0 {
+		each, _ := workflow.CandidateOf(best)
+		return strings.TrimSuffix(fmt.Sprintf("best mean %s %s with %s", children.GetScore(), score, describeEach(each)), " with ")
+	}
+	text := fmt.Sprintf("best %s %s: run %d", children.GetScore(), score, best.GetNumber())
+	if best.GetEach() != "" {
+		text += " with " + describeEach(best.GetEach())
 	}
 	return text
 }

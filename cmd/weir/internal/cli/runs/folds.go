@@ -1,7 +1,6 @@
 package runs
 
 import (
-	"encoding/json"
 	"fmt"
 	"io"
 	"math"
@@ -23,17 +22,15 @@ type candidate struct {
 func candidatesOf(children *weirv1.Children) (candidates []*candidate) {
 	byEach := make(map[string]*candidate)
 	for _, child := range children.GetList() {
-		var values map[string]json.RawMessage
-		if json.Unmarshal([]byte(child.GetEach()), &values) != nil || values[workflow.FoldVariable] == nil {
+		others, ok := workflow.CandidateOf(child)
+		if !ok {
 			return nil
 		}
-		delete(values, workflow.FoldVariable)
-		others, _ := json.Marshal(values) // They were just decoded.
-		if byEach[string(others)] == nil {
-			byEach[string(others)] = &candidate{each: describeEach(string(others))}
-			candidates = append(candidates, byEach[string(others)])
+		if byEach[others] == nil {
+			byEach[others] = &candidate{each: describeEach(others)}
+			candidates = append(candidates, byEach[others])
 		}
-		c := byEach[string(others)]
+		c := byEach[others]
 		c.runs = append(c.runs, child)
 	}
 	return candidates

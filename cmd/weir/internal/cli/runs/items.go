@@ -120,8 +120,7 @@ func describeLargeLoop(children *weirv1.Children) string {
 		text += fmt.Sprintf(", %d failed", counts.Failed)
 	}
 	if best := workflow.BestChild(children); best >= 0 {
-		row := children.List[best]
-		text += fmt.Sprintf(", best %s %s: run %d with %s", children.Score, roundNumber(row.Outputs[children.Score]), row.Number, describeEach(row.Each))
+		text += ", " + describeBest(children, children.List[best])
 	}
 	return text
 }

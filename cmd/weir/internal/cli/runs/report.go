@@ -193,7 +193,7 @@ Files without a header row or a known extension are read like the model's traini
 	}
 	cmd.Flags().StringVar(&opts.data, "data", "", "`table` to evaluate on (required)")
 	cmd.Flags().StringArrayVar(&opts.slices, "slice", nil, "`column` or categorical feature by which to break down the metrics (repeatable)")
-	cmd.Flags().StringVar(&opts.positive, "positive", "", "positive `class` of a binary classifier (default: the class of its threshold, or else the second)")
+	cmd.Flags().StringVar(&opts.positive, "positive", "", "positive `class` of a binary classifier (default: the class of its threshold, or else the model's)")
 	cmd.Flags().StringVar(&opts.weight, "weight", "", "`column` or formula that gives each record's weight (default: as in training by Weir)")
 	cmd.Flags().StringVar(&opts.group, "group", "", "`column` that identifies related records (default: as in training by Weir)")
 	cmd.Flags().BoolVar(&opts.importance, "importance", false, "compute permutation importance; true or false (default: only if it is cheap)")

@@ -364,7 +364,7 @@ func printChildren(w io.Writer, run *weirv1.Run) {
 		rows := [][]string{append([]string{"  RUN", "STATE", "EACH"}, names...)}
 		for i, child := range children.GetList() {
 			mark := "  "
-			if i == best {
+			if i == best || (best >= 0 && child.GetCandidate() > 0 && child.GetCandidate() == children.List[best].GetCandidate()) {
 				mark = "* "
 			}
 			number := "-"
