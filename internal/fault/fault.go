@@ -68,6 +68,14 @@ func (k Kind) NeedsDuration() bool {
 // the training job waits for it.
 func (k Kind) Slows() bool { return k == Delay || k == Slow || k == Loss }
 
+// AffectsLinks reports whether the fault disturbs the network between the processes of a job.
+func (k Kind) AffectsLinks() bool { return k == Partition || k == OneWay || k == Slow || k == Loss }
+
+// NeedsProcesses reports whether a fault of this kind in a process is impossible in a hosted job, which has only worker 0.
+func (k Kind) NeedsProcesses(role Role, index int) bool {
+	return k != Trace && (k.AffectsLinks() || role == Server || (role == Worker && index > 0))
+}
+
 // Points returns the points at which this kind of fault can fire; nil means all.
 func (k Kind) Points() []Point {
 	switch k {

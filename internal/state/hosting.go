@@ -1,11 +1,15 @@
 package state
 
 import (
+	"slices"
+
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/internal/state/topology"
 )
 
@@ -17,9 +21,19 @@ func (c change) decideHosting(run *weirv1.Run, step *weirv1.Step) {
 	}
 	step.MayHost = false
 	isSupported := rules.Rule(run.LogFormat) >= rules.Hosting && edition.Edition(run.Edition).Has(edition.Hosting)
-	if isSupported && len(step.Faults) == 0 && topology.CanHost(step) && c.hasOneMachineFor(step) {
+	if isSupported && faultsAllowHosting(run, step) && topology.CanHost(step) && c.hasOneMachineFor(step) {
 		topology.Host(step)
 	}
+}
+
+// faultsAllowHosting reports whether the one process of a hosted job can have all the planned faults of a step.
+func faultsAllowHosting(run *weirv1.Run, step *weirv1.Step) bool {
+	if rules.Rule(run.LogFormat) < rules.Chains {
+		return len(step.Faults) == 0
+	}
+	return !slices.ContainsFunc(step.Faults, func(f *weirv1.Fault) bool {
+		return fault.Kind(f.Kind).NeedsProcesses(fault.Role(taskid.RoleName(f.Role)), int(f.Index))
+	})
 }
 
 // hasOneMachineFor reports whether only one node could run a step, and that node is a single machine.

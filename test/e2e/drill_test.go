@@ -118,3 +118,17 @@ func TestDrillAsyncModes(t *testing.T) {
 		}
 	}
 }
+
+// The workflow sets no number of processes, so on one node it is hosted, and only a fault of a server separates it.
+func TestDrillTestsTheHostedJob(t *testing.T) {
+	t.Parallel()
+	const hosted = "the job runs as one process"
+	report, stderr := mustPassDrill(t, "hosted.yaml", 10, 1, "random: {faults: 2}")
+	if !strings.Contains(stderr, hosted) || report.Faults != 2 || report.Rollbacks != 2 || report.Digest != report.CleanDigest {
+		t.Errorf("%+v, want two kills of the only process:\n%s", report, stderr)
+	}
+	separate, stderr := mustPassDrill(t, "hosted.yaml", 10, 1, `faults: [{at: "ps/0@published:20"}]`)
+	if strings.Contains(stderr, hosted) || separate.Faults != 1 || separate.Digest != report.Digest {
+		t.Errorf("%+v, want a kill of a server, and the digest %s:\n%s", separate, report.Digest, stderr)
+	}
+}

@@ -12,15 +12,14 @@ func TestFaultsOfTrainingAreReportedAndMarked(t *testing.T) {
 	c := startCluster(t, weirBinary(t), t.TempDir())
 	defer func() { c.close(t) }()
 	digits := absPath(t, "..", "..", "examples", "digits", "digits.yaml")
-	r := c.weir(t, "submit", digits, "--watch", "-p", "epochs=10", "--set", "train.checkpoint_every=50",
-		"--fault", "train/ps/0@90", "--fault", "train/worker/9@20", "--fault", "train/worker/0@900000")
-	if r.code != 0 || strings.Count(r.stderr, "can never fire") != 1 {
-		t.Errorf("want a success, and a warning of worker 9:\n%s", r.stderr)
+	if r := c.weir(t, "submit", digits, "--fault", "train/worker/9@20"); r.code == 0 || !strings.Contains(r.stderr, "has no worker 9") {
+		t.Errorf("want a refusal of worker 9:\n%s", r.stderr)
 	}
+	c.mustSucceed(t, digits, "-p", "epochs=10", "--set", "train.checkpoint_every=50", "--fault", "train/ps/0@90", "--fault", "train/worker/0@900000")
 	awaitSuccess(t, func() error {
 		shown := strings.Join(strings.Fields(c.outputOrFail(t, "run", "show")), " ")
-		if strings.Count(shown, "never fired") != 2 || strings.Contains(shown, "step 90 never fired") {
-			return fmt.Errorf("want warnings of the two workers' faults: %s", shown)
+		if strings.Count(shown, "never fired") != 1 || strings.Contains(shown, "step 90 never fired") {
+			return fmt.Errorf("want a warning of the worker's fault: %s", shown)
 		}
 		return nil
 	})

@@ -129,7 +129,11 @@ func (p *Plan) DrawForCommand(seed uint64, baseline CommandRun, ownsCluster bool
 		}
 	}
 	var byRole [][]Fault
-	for _, role := range p.Random.Roles {
+	roles := p.Random.Roles
+	if roles == nil {
+		roles = []fault.Role{fault.Command}
+	}
+	for _, role := range roles {
 		if found := targets(role, p.Random.Kinds...); len(found) > 0 {
 			byRole = append(byRole, found)
 		}

@@ -39,6 +39,11 @@ func (in Injection) OnTasks() bool {
 	return !slices.ContainsFunc(in.Faults, func(f Fault) bool { return f.Role == fault.Agent || f.Role == fault.Coordinator })
 }
 
+// CanStart reports whether the injection can be submitted with a job instead of being sent to it.
+func (in Injection) CanStart() bool {
+	return in.OnTasks() && !slices.ContainsFunc(in.Faults, func(f Fault) bool { return f.Process != 0 })
+}
+
 // MinDuration returns the minimum duration of the injection, including a margin for a late process to rejoin.
 func (in Injection) MinDuration() (longest time.Duration) {
 	const margin = 300 * time.Millisecond
@@ -144,7 +149,11 @@ func (p *Plan) Draw(seed uint64, shape Shape) (injections []Injection, skipped [
 // empty groups. Role, kind and point are drawn in this order, so the plan's lists determine the probabilities
 // regardless of how many points a role has.
 func (p *Plan) targets(shape Shape) (targets [][][]Fault, skipped []string) {
-	for _, role := range p.Random.Roles {
+	roles := p.Random.Roles
+	if roles == nil {
+		roles = shape.taskRoles()
+	}
+	for _, role := range roles {
 		var byKind [][]Fault
 		reason := "the role reaches none of the fault points"
 		for _, kind := range p.Random.Kinds {

@@ -119,7 +119,7 @@ var (
 		workflow.Setting{Name: "random", Type: object(
 			workflow.Setting{Name: "faults", Default: 0, Type: workflow.Type{Kind: workflow.Integer, Range: workflow.Range{High: maxFaults, HasLow: true, HasHigh: true}}, Doc: "Number of random faults."},
 			workflow.Setting{Name: "kinds", Default: []any{string(fault.Kill)}, Type: workflow.Type{Kind: workflow.List, Items: &kindType, AtLeast: 1}, Doc: "Kinds of fault to choose from."},
-			workflow.Setting{Name: "roles", Default: []any{string(fault.Server), string(fault.Worker)}, Type: workflow.Type{Kind: workflow.List, Items: &roleType, AtLeast: 1}, Doc: "Roles to choose from with equal probability; repeat a role to give it a larger share."},
+			workflow.Setting{Name: "roles", Type: workflow.Type{Kind: workflow.List, Items: &roleType, AtLeast: 1}, Doc: "Roles to choose from with equal probability; repeat a role to give it a larger share. By default, those of the step's processes."},
 			workflow.Setting{Name: "points", Type: workflow.Type{Kind: workflow.List, Items: &workflow.Type{Kind: workflow.Text}, AtLeast: 1}, Doc: "Fault points to choose from; by default, all that the training job reaches."},
 			workflow.Setting{Name: "for", Default: 3000, Type: workflow.Type{Kind: workflow.Duration}, Doc: "Maximum duration of a pause or network fault."},
 			workflow.Setting{Name: "every", Type: workflow.Type{Kind: workflow.Duration}, Doc: "Interval between faults; by default, they are spread over the training steps."},

@@ -98,7 +98,6 @@ func (h Handler) SubmitRun(ctx context.Context, request *weirv1.SubmitRunRequest
 	if err != nil {
 		return nil, status.Error(codes.ResourceExhausted, err.Error())
 	}
-	warnings = append(warnings, faultWarnings(run)...)
 	if fromRun != nil || run.Spec != unchangedSpec {
 		before := workflow.SeenFolders(unchangedSpec, run.Workflows, fromRun.GetSteps())
 		after := workflow.SeenFolders(run.Spec, run.Workflows, run.Steps)
@@ -322,6 +321,9 @@ func (c *call) compile(ctx context.Context, request *weirv1.SubmitRunRequest, kn
 		if _, err := stateview.PlannedFault(fault); err != nil {
 			return nil, err
 		}
+		if err := checkFaultTarget(run.Steps[i], fault); err != nil {
+			return nil, err
+		}
 		run.Steps[i].Faults = append(run.Steps[i].Faults, fault)
 	}
 	return run, nil
@@ -338,18 +340,13 @@ func (c *call) formatOfRuns(ctx context.Context) uint32 {
 	return 0
 }
 
-// faultWarnings names the injected faults whose process a step will not have.
-func faultWarnings(run *weirv1.Run) (warnings []string) {
-	for _, step := range run.Steps {
-		for _, f := range step.Faults {
-			isTarget := func(g *weirv1.TaskGroup) bool { return g.Role == f.Role && f.Index < max(g.Count, g.Most) }
-			if step.Children == nil && !slices.ContainsFunc(step.Groups, isTarget) {
-				warnings = append(warnings, fmt.Sprintf("the injected fault at step %d can never fire, because step %s has no %s %d; indexes start at 0",
-					f.Version, step.Name, taskid.RoleName(f.Role), f.Index))
-			}
-		}
+// checkFaultTarget refuses a fault whose process a step will not have.
+func checkFaultTarget(step *weirv1.Step, f *weirv1.Fault) error {
+	isTarget := func(g *weirv1.TaskGroup) bool { return g.Role == f.Role && f.Index < max(g.Count, g.Most) }
+	if step.Children != nil || slices.ContainsFunc(step.Groups, isTarget) {
+		return nil
 	}
-	return warnings
+	return fmt.Errorf("fault: step %s has no %s %d, so the fault could never fire; indexes start at 0", step.Name, taskid.RoleName(f.Role), f.Index)
 }
 
 // firstStep returns the top-level step that a fault targets. A step of a child run is addressed as "trial/3/train".

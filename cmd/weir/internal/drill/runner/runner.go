@@ -16,7 +16,6 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/client"
 	"github.com/weir-ml/weir/cmd/weir/internal/drill"
-	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/host/shell"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/security/login"
@@ -117,7 +116,7 @@ func (r *runner) run(ctx context.Context) (*drill.Result, error) {
 		return nil, err
 	}
 	if r.Plan.IsDefault {
-		r.targetRolesOf(step)
+		fmt.Fprintf(r.Log, "default plan: %d kills of random processes of step %s; for other faults, write a plan\n", drill.DefaultFaults, step.GetName())
 	}
 	if !workflow.TraitsOf(step.GetOperator()).Trains {
 		return r.drillCommand(ctx)
@@ -130,6 +129,9 @@ func (r *runner) run(ctx context.Context) (*drill.Result, error) {
 		return nil, err
 	}
 	fmt.Fprintf(r.Log, "  %d steps, digest %s\n", shape.Versions, baselineDigest.Digest)
+	if shape.Servers == 0 {
+		fmt.Fprintln(r.Log, "  the job runs as one process, so a kill repeats the steps since its last checkpoint")
+	}
 	result := &drill.Result{Clean: baselineDigest.Digest}
 	start := time.Now()
 	for seed := r.Seed; ; seed++ {
@@ -144,18 +146,6 @@ func (r *runner) run(ctx context.Context) (*drill.Result, error) {
 			return result, nil
 		}
 	}
-}
-
-// targetRolesOf directs the default plan at the processes that a step has.
-func (r *runner) targetRolesOf(step *weirv1.Step) {
-	roles := map[weirv1.Role]fault.Role{
-		weirv1.Role_ROLE_PS: fault.Server, weirv1.Role_ROLE_WORKER: fault.Worker, weirv1.Role_ROLE_COMMAND: fault.Command,
-	}
-	r.Plan.Random.Roles = nil
-	for _, group := range step.GetGroups() {
-		r.Plan.Random.Roles = append(r.Plan.Random.Roles, roles[group.GetRole()])
-	}
-	fmt.Fprintf(r.Log, "default plan: %d kills of random processes of step %s; for other faults, write a plan\n", drill.DefaultFaults, step.GetName())
 }
 
 // injectAll runs training jobs until every injection has been applied or skipped, or a guarantee is violated.
@@ -182,6 +172,10 @@ func (r *runner) injectAll(ctx context.Context, result *drill.Result, injections
 			}
 			return r.shrink(ctx, result.Clean, injected)
 		}
+		if first := &injections[0]; len(injected) == 0 && first.CanStart() && !first.AtStart { // The job is too short to be sent a fault.
+			first.AtStart = true
+			continue
+		}
 		if len(injected) == 0 {
 			for _, injection := range injections {
 				result.Skipped = append(result.Skipped, injection.Faults[0].String()+": the training job finished first")
@@ -203,6 +197,9 @@ func (r *runner) injectAll(ctx context.Context, result *drill.Result, injections
 			}
 			return true
 		})
+		for i := range injections {
+			injections[i].AtStart = injections[i].AtStart || (retried[&injections[i].Faults[0]] && injections[i].CanStart())
+		}
 	}
 	return nil
 }

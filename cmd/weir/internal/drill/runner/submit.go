@@ -20,6 +20,7 @@ import (
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/security/login"
+	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -67,6 +68,9 @@ func (r *runner) submit(ctx context.Context, faults []*weirv1.Fault) (*weirv1.Ru
 	_, setsSize := r.Plan.Set[step.Name+".processes"]
 	if group := step.Groups[0]; step.Gang != nil && group.Most > group.Count && !setsSize { // Runs of different sizes are not comparable.
 		request.Settings[step.Name+".processes"] = fmt.Sprint(group.Count)
+	}
+	if step.MayHost && r.Plan.NeedsProcesses() { // Any number of workers prevents hosting.
+		request.Settings[step.Name+".workers"] = fmt.Sprint(proc.GroupOf(step, weirv1.Role_ROLE_WORKER).GetCount())
 	}
 	request.Faults = faults
 	for _, f := range request.Faults {
