@@ -485,6 +485,9 @@ func (a *Agent) hello() *weirv1.NodeReport {
 	if a.cfg.StopServingOnExit {
 		labels[edition.StopsServingLabel] = "yes"
 	}
+	if !a.isolatesRuns() {
+		labels[edition.UnisolatedLabel] = "yes"
+	}
 	maps.Copy(labels, hello.Node.Labels)
 	hello.Node.Labels = labels
 	for _, id := range slices.Sorted(maps.Keys(a.tasks)) {

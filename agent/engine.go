@@ -144,6 +144,14 @@ func (a *Agent) addEngineInfo(hello *weirv1.NodeHello) {
 	}
 }
 
+// isolatesRuns reports whether user code is kept from the store's credentials, by user ids or by the engine.
+func (a *Agent) isolatesRuns() bool {
+	if a.cfg.Engine != nil {
+		return a.cfg.Engine.Isolation().Gap == ""
+	}
+	return a.users != nil
+}
+
 // checkEngine returns the finding for 'weir doctor --cluster' that describes what user code on the engine can access.
 func (a *Agent) checkEngine() *weirv1.Examined {
 	finding := &weirv1.Examined{Check: "sandbox", State: enroll.Warning}

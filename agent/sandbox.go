@@ -38,7 +38,7 @@ func (r *runner) openSandboxes() {
 func (r *runner) checkSandbox() *weirv1.Examined {
 	finding := &weirv1.Examined{Check: "sandbox", State: enroll.Warning}
 	switch {
-	case r.cfg.Labels["only"] == "serving" && r.cfg.Labels["user-code"] == "refuse": // The leader enforces both.
+	case r.cfg.Labels["user-code"] == "refuse" && (r.users == nil || r.cfg.Labels["only"] == "serving"): // The leader enforces it.
 		finding.State, finding.Text = enroll.OK, "the node runs no user code"
 	case r.users == nil:
 		finding.Text = "runs are not isolated: they share the agent's user and namespaces, and can read the store's credentials and the data of all teams; " +

@@ -128,7 +128,7 @@ var routes = []route{
 	{"DELETE", "/tokens/{id}", "RemoveToken", "Revokes a token."},
 	{"GET", "/teams", "ListTeams", "Lists teams with their members."},
 	{"POST", "/teams/{team}", "ChangeTeam", "Creates or removes a team, or changes a member's role in it."},
-	{"DELETE", "/people/{person}", "RemovePerson", "Removes a user and all of the user's tokens."},
+	{"DELETE", "/people/{person}", "RemovePerson", "Removes a user, the user's tokens, and the join tokens that the user has created."},
 	{"GET", "/audit", "ReadAudit", "Reads the audit log."},
 	{"GET", "/cluster/summary", "ShowCluster", "Returns the cluster status: running work by node, waiting work and health problems."},
 }

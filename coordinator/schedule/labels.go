@@ -30,7 +30,9 @@ func (n *Node) accepts(gang *Gang) bool {
 }
 
 // RunsSteps reports whether a node accepts tasks other than serving processes.
-func RunsSteps(node *weirv1.Node) bool { return label(node, labelOnly) != onlyServing }
+func RunsSteps(node *weirv1.Node) bool {
+	return label(node, labelOnly) != onlyServing && !refusesSteps(node)
+}
 
 // EnforcesDiskLimits selects the nodes whose agents support resources.disk. Earlier releases would ignore the limit.
 var EnforcesDiskLimits = &weirv1.Where{Label: edition.DiskLimitsLabel, Values: []string{"*"}}
@@ -41,15 +43,10 @@ var runsJobs = &weirv1.Where{Label: slurm.JobsLabel, Values: []string{"*"}}
 // RunsImages selects the nodes that can run a step in its container image.
 var RunsImages = &weirv1.Where{Label: edition.ImagesLabel, Values: []string{"*"}}
 
-// RunsUserCode selects the nodes whose serving processes may run the code of a model: all without the label
-// user-code=refuse.
-var RunsUserCode = &weirv1.Where{Label: "user-code", Values: []string{"refuse"}, Not: true}
-
-// RefusesUserCode reports whether RunsUserCode excludes a node.
-func RefusesUserCode(node *weirv1.Node) bool { return !Matches(node, []*weirv1.Where{RunsUserCode}) }
-
 // hiddenLabels are the labels with which agents announce their capabilities.
-var hiddenLabels = []string{slurm.JobsLabel, edition.DiskLimitsLabel, edition.ImagesLabel, edition.ServeURLLabel, edition.StopsServingLabel}
+var hiddenLabels = []string{
+	slurm.JobsLabel, edition.DiskLimitsLabel, edition.ImagesLabel, edition.ServeURLLabel, edition.StopsServingLabel, edition.UnisolatedLabel,
+}
 
 // NoImageNode is the reason why a step with an image cannot be placed.
 const NoImageNode = "'image' needs a Kubernetes engine of this release, but no eligible node is one; add one, or remove 'image'"

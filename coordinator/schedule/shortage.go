@@ -53,11 +53,16 @@ func (f *cluster) explainNoNode(gang *Gang) string {
 	anyMeets := func(where []*weirv1.Where) bool {
 		return slices.ContainsFunc(f.nodes, func(n Node) bool { return n.accepts(gang) && Matches(n.Record, where) })
 	}
+	closed := slices.IndexFunc(f.nodes, func(n Node) bool {
+		return refusesSteps(n.Record) && label(n.Record, labelOnly) != onlyServing && Matches(n.Record, where)
+	})
 	switch {
 	case len(f.nodes) == 0:
 		return "no node is connected, or all are drained"
 	case !slices.ContainsFunc(f.nodes, func(n Node) bool { return n.Edition.Has(gang.Edition) }):
 		return fmt.Sprintf("no connected node supports edition %d; upgrade the agents", gang.Edition)
+	case closed >= 0 && !anyMeets(gang.Where):
+		return fmt.Sprintf("node %s runs no user code, because it cannot isolate teams; %s", f.nodes[closed].Name, DecisionAdvice(f.nodes[closed].Name))
 	case !slices.ContainsFunc(f.nodes, func(n Node) bool { return n.accepts(gang) }):
 		return "every connected node is reserved for serving (label only=serving)"
 	case anyMeets(where) && slices.Contains(gang.Where, RunsImages) && !anyMeets(append(slices.Clip(where), RunsImages)):

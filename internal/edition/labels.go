@@ -13,3 +13,6 @@ const ServeURLLabel = "_serve_url"
 
 // StopsServingLabel is the hidden node label of agents whose serving processes exit with them, as in a container.
 const StopsServingLabel = "_stops_serving"
+
+// UnisolatedLabel is the hidden node label of agents that cannot keep user code from the store's credentials.
+const UnisolatedLabel = "_unisolated"

@@ -10,6 +10,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/serve/route"
+	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/deploy"
 	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/internal/state/rules"
@@ -59,6 +60,19 @@ func (c change) beginIsolation() {
 		if runsPods(node) { // The store proxies of its pods serve the models of all teams.
 			c.startHandovers(node.Name)
 		}
+	}
+}
+
+// closeUnisolated keeps user code off a joining node that cannot isolate the cluster's teams, until its operator decides. A node
+// that has been running user code continues, and 'weir doctor' asks for the decision.
+func (c change) closeUnisolated(node *weirv1.Node) {
+	if !c.Has(rules.Chains) || !schedule.LacksIsolation(node) || node.Labels[schedule.UserCodeLabel] != "" {
+		return
+	}
+	existing := c.Node(node.Name)
+	isClosed := existing.GetLabels()[schedule.UserCodeLabel] == schedule.UserCodeUndecided
+	if access.SeveralTeams(c.state.Access) && (existing == nil || isClosed) {
+		node.Labels[schedule.UserCodeLabel] = schedule.UserCodeUndecided
 	}
 }
 

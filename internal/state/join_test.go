@@ -6,6 +6,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -86,5 +87,22 @@ func TestExpelledNodeLosesItsKey(t *testing.T) {
 	}
 	if err := l.apply(nodeChanged(&weirv1.NodeChange{Node: "n2", Expelled: true})).Err; err == nil {
 		t.Error("a node that can rejoin with the cluster secret was expelled")
+	}
+}
+
+func TestRemovingAUserRevokesHerJoinTokens(t *testing.T) {
+	for _, revokes := range []bool{true, false} {
+		l := visionTeam(t, state.Format)
+		for _, creator := range []string{"lea", "admin"} {
+			entry := joinToken(creator, access.RoleNode, 0, l.now.Add(time.Hour))
+			entry.GetAddJoinToken().CreatedBy = creator
+			l.mustApply(t, entry)
+		}
+		removal := &weirv1.AccessChange{Change: &weirv1.AccessChange_RemovePerson{RemovePerson: "lea"}, RevokesJoinTokens: revokes}
+		l.mustApply(t, accessChanged(removal))
+		if err := l.apply(machineJoined("lea", access.RoleNode, "n1", "k1")).Err; (err != nil) != revokes {
+			t.Errorf("revokes is %t, and joining with her token gives %v", revokes, err)
+		}
+		l.mustApply(t, machineJoined("admin", access.RoleNode, "n2", "k2"))
 	}
 }

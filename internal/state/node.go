@@ -60,6 +60,7 @@ func (c change) joinNode(node *weirv1.Node) error {
 		node.DrainReason = existing.DrainReason
 		node.DrainedBy = existing.DrainedBy
 	}
+	c.closeUnisolated(node)
 	i, found := slices.BinarySearchFunc(c.state.Nodes, node, func(a, b *weirv1.Node) int { return cmp.Compare(a.Name, b.Name) })
 	isUpgrade := found && c.state.Nodes[i].Edition < node.Edition
 	if found {
@@ -301,6 +302,9 @@ func (c change) labelNode(node *weirv1.Node, labels map[string]string) {
 		}
 	}
 	node.GivenLabels = newLabels
+	if c.Has(rules.Chains) {
+		c.beginIsolation() // The node may refuse user code now.
+	}
 }
 
 // A quarantined node gets no new tasks. Unlike a drained node it keeps its existing tasks, because they may not need

@@ -15,8 +15,8 @@ import (
 const maxTokens = 200
 
 // Apply changes a token, user, team or bucket grant, or advances the audit mark.
-func (c Change) Apply(request *weirv1.AccessChange) error {
-	switch request := request.GetChange().(type) {
+func (c Change) Apply(change *weirv1.AccessChange) error {
+	switch request := change.GetChange().(type) {
 	case *weirv1.AccessChange_Grant:
 		return c.grant(request.Grant)
 	case *weirv1.AccessChange_RemoveToken:
@@ -24,7 +24,12 @@ func (c Change) Apply(request *weirv1.AccessChange) error {
 	case *weirv1.AccessChange_Team:
 		return c.changeTeam(request.Team)
 	case *weirv1.AccessChange_RemovePerson:
-		return c.removeUser(request.RemovePerson)
+		if err := c.removeUser(request.RemovePerson); err != nil || !change.RevokesJoinTokens || !c.Has(rules.Chains) {
+			return err
+		}
+		list := c.edit()
+		list.JoinTokens = slices.DeleteFunc(list.JoinTokens, func(t *weirv1.JoinToken) bool { return t.CreatedBy == request.RemovePerson })
+		return nil
 	case *weirv1.AccessChange_Buckets:
 		if c.Has(rules.Scopes) {
 			return c.changeBuckets(request.Buckets)

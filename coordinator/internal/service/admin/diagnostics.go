@@ -82,6 +82,7 @@ func (h Handler) ExamineCluster(_ *weirv1.ExamineClusterRequest, stream weirv1.C
 		probeWG.Wait()
 		examineWG.Wait()
 		report(c.checkIsolation()...)
+		report(c.checkDecisions(nodes)...)
 		report(c.examineAlarms()...)
 	}()
 	return sendFindings(ctx, stream, found)

@@ -5,12 +5,33 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/coordinator/internal/ownership"
+	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/security/enroll"
 	"github.com/weir-ml/weir/internal/state"
 )
 
 // maxNamedDeployments limits the deployments that a finding lists.
 const maxNamedDeployments = 10
+
+// checkDecisions fails for each node that cannot isolate the cluster's teams, until its operator has accepted that or closed it.
+func (c *call) checkDecisions(nodes []*weirv1.Node) (findings []*weirv1.Examined) {
+	if !ownership.HasSeveralTeams(c.Term) {
+		return nil
+	}
+	for _, node := range nodes {
+		if !schedule.NeedsDecision(node) {
+			continue
+		}
+		text := "user code can read the data of all teams; "
+		if schedule.RefusesUserCode(node) {
+			text = "the node runs no user code, because it cannot isolate teams; "
+		}
+		text += schedule.DecisionAdvice(node.Name) + "; user-code=refuse limits it to serving"
+		findings = append(findings, withSubject("node", node.Name, &weirv1.Examined{Check: "teams", State: enroll.Error, Text: text})...)
+	}
+	return findings
+}
 
 // checkIsolation reports whether the code of deployed models is isolated from the data of other teams. It reports nothing
 // if the cluster relies on its agents' user ids for isolation, because each node reports on those itself.

@@ -197,13 +197,23 @@ func (h Handler) RemovePerson(ctx context.Context, request *weirv1.RemovePersonR
 	if err := c.RequireRule(ctx, rules.Access); err != nil {
 		return nil, err
 	}
-	suspended, err := c.changeRoles(ctx, &weirv1.AccessChange{Change: &weirv1.AccessChange_RemovePerson{RemovePerson: request.GetPerson()}})
-	response := &weirv1.RemovePersonResponse{SuspendedSchedules: suspended}
+	var ids []string
 	c.View(func(m *state.Machine) {
 		for _, token := range m.Directory().JoinTokens(request.GetPerson(), time.Now()) {
-			response.JoinTokens = append(response.JoinTokens, token.Id)
+			ids = append(ids, token.Id)
 		}
 	})
+	change := &weirv1.AccessChange{Change: &weirv1.AccessChange_RemovePerson{RemovePerson: request.GetPerson()}}
+	response := &weirv1.RemovePersonResponse{JoinTokens: ids}
+	if len(ids) > 0 && !request.GetKeepJoinTokens() {
+		if err := c.RequireRule(ctx, rules.Chains); err != nil {
+			return nil, err
+		}
+		change.RevokesJoinTokens = true
+		response = &weirv1.RemovePersonResponse{RevokedJoinTokens: ids}
+	}
+	var err error
+	response.SuspendedSchedules, err = c.changeRoles(ctx, change)
 	return response, err
 }
 

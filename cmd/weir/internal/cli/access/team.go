@@ -149,7 +149,8 @@ func newTeamRemoveCommand() *cobra.Command {
 resources are kept, but only cluster admins can see them until a team with the same name is
 created.
 
-With --user, remove a user from all teams and from the cluster, and revoke their tokens.
+With --user, remove a user from all teams and from the cluster, and revoke their tokens
+and the join tokens that they have created.
 
 Schedules of removed members are suspended until a team member takes them over; the output
 lists them.`,
@@ -159,11 +160,15 @@ lists them.`,
 		RunE: opts.run,
 	}
 	cmd.Flags().StringVar(&opts.user, "user", "", "user to remove from the cluster")
+	cmd.Flags().BoolVar(&opts.keepJoinTokens, "keep-join-tokens", false, "with --user: keep the user's join tokens valid, such as those in machine images")
 	cmdline.AliasFlag(cmd.Flags(), "user", "person")
 	return cmd
 }
 
-type teamRemoveOptions struct{ user string }
+type teamRemoveOptions struct {
+	user           string
+	keepJoinTokens bool
+}
 
 func (opts *teamRemoveOptions) run(cmd *cobra.Command, args []string) error {
 	if (len(args) == 0) == (opts.user == "") {
@@ -172,12 +177,12 @@ func (opts *teamRemoveOptions) run(cmd *cobra.Command, args []string) error {
 	return login.WithCluster(cmd.Context(), func(ctx context.Context, client weirv1.ControlClient) error {
 		out := cmd.OutOrStdout()
 		if opts.user != "" {
-			response, err := client.RemovePerson(ctx, &weirv1.RemovePersonRequest{Person: opts.user})
+			response, err := client.RemovePerson(ctx, &weirv1.RemovePersonRequest{Person: opts.user, KeepJoinTokens: opts.keepJoinTokens})
 			if err != nil {
 				return err
 			}
 			return output.Printf(out, "removed user %s\n%s%s",
-				opts.user, describeSuspended(response.GetSuspendedSchedules()), describeJoinTokens(opts.user, response.GetJoinTokens()))
+				opts.user, describeSuspended(response.GetSuspendedSchedules()), describeJoinTokens(response))
 		}
 		if len(args) == 1 {
 			response, err := client.ChangeTeam(ctx, &weirv1.ChangeTeamRequest{Team: args[0], Removed: true})
@@ -199,11 +204,13 @@ func (opts *teamRemoveOptions) run(cmd *cobra.Command, args []string) error {
 	})
 }
 
-// describeJoinTokens returns a line about the join tokens that a removed user has created, or "". They are not revoked with
-// the user, because machine images may depend on them.
-func describeJoinTokens(user string, ids []string) string {
-	if len(ids) == 0 {
-		return ""
+// describeJoinTokens returns a line about the join tokens that a removed user has created, or "".
+func describeJoinTokens(response *weirv1.RemovePersonResponse) string {
+	if revoked := response.GetRevokedJoinTokens(); len(revoked) > 0 {
+		return fmt.Sprintf("revoked the user's join tokens %s; machines that have joined stay\n", strings.Join(revoked, ", "))
 	}
-	return fmt.Sprintf("warning: machines can still join with the tokens that %s created; revoke them with 'weir token rm %s'\n", user, strings.Join(ids, " "))
+	if kept := response.GetJoinTokens(); len(kept) > 0 {
+		return fmt.Sprintf("machines can still join with the user's join tokens; revoke them with 'weir token rm %s'\n", strings.Join(kept, " "))
+	}
+	return ""
 }

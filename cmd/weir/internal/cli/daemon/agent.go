@@ -22,6 +22,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/cmd/weir/internal/bootstrap"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
+	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/host/portrange"
@@ -88,7 +89,7 @@ process of a container, it also waits until its models have been loaded elsewher
 	flags.StringVar(&opts.taskPorts, "task-ports", defaultTaskPorts, "port range for connections between tasks on different machines; 0 uses any free port")
 	flags.IntVar(&opts.servePort, "serve-port", 8000, "port for prediction requests; serving processes use the next 99 ports; 0 uses any free port")
 	flags.StringVar(&opts.ids, "user-ids", "", "range of user IDs (UIDs) for isolating runs from each other and from Weir's files, one UID per run; "+
-		"\"none\" runs commands as the agent's user (default: "+uid.DefaultRange.String()+" if the agent is root and has joined with a token)")
+		"\"none\" allows user code to run as the agent's user (default: "+uid.DefaultRange.String()+" if the agent is root and has joined with a token)")
 	flags.BoolVar(&opts.sandboxed, "sandbox", true, "isolate each run with private mount and PID namespaces and a private /tmp, /var/tmp and /dev/shm; "+
 		"requires per-run user IDs (see --user-ids) and kernel support")
 	flags.BoolVar(&opts.enforceQuota, "cpu-quota", false, "limit each task to the CPU it requested, even when CPUs are idle")
@@ -193,6 +194,9 @@ func (opts *agentOptions) run(cmd *cobra.Command, _ []string) error {
 	}
 	if cfg.UserIDs, err = userIDs(opts.ids, opts.identity.Joined, cfg.Logger); err != nil {
 		return err
+	}
+	if opts.ids != "" && cfg.UserIDs == uid.None && cfg.Labels[schedule.UserCodeLabel] == "" {
+		cfg.Labels[schedule.UserCodeLabel] = schedule.UserCodeAllowed
 	}
 	store, err := openAgentStore(ctx, cfg.Storage, cfg.Logger)
 	if err != nil {
