@@ -25,6 +25,9 @@ func ResultKey(run *weirv1.Run, step *weirv1.Step) string {
 	if !step.Reuse || run.Fresh || len(step.Faults) > 0 || follows(step) || writesBucket(step) {
 		return ""
 	}
+	if _, runsCode := CodeOf(step); !runsCode && hasMovableImage(step.Image) && edition.Edition(run.Edition).Has(edition.PinnedImages) {
+		return "" // A step with code is cached only on request, and then gets a warning.
+	}
 	if run.Fork.GetStep() == step.Name && run.Fork.GetRecord().GetRevision() != nil {
 		return "" // Other code has run its first training steps.
 	}

@@ -163,6 +163,9 @@ func compile(file, source string, o Options, onInput func(input string, t Type))
 	w.commandSettings = s.commandSettings
 	w.need = s.need
 	w.document = d
+	if problems := w.UnreachableHandlers(); problems != nil && !o.isSubmitted {
+		return nil, c, problems
+	}
 	w.dataSteps = s.dataSteps
 	w.chain = s.chain
 	w.code, w.environments = s.code, s.environments

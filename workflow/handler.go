@@ -115,15 +115,9 @@ func (p *planner) reasonOf(i int) (value string, ok bool) {
 }
 
 // UnreachableHandlers returns a problem for each step with "when: failed" that can never run: it reads an output that
-// exists only if all the steps that it waits for have succeeded. Compile accepts such steps, as earlier releases did.
+// exists only if all the steps that it waits for have succeeded.
 func (w *Workflow) UnreachableHandlers() Problems {
 	p := syntax.NewReporter(w.document.File, w.document.Source)
-	w.checkHandlers(p)
-	found, _ := p.Err().(Problems)
-	return found
-}
-
-func (w *Workflow) checkHandlers(p *syntax.Reporter) {
 	byName := make(map[string]*weirv1.Step, len(w.steps))
 	for _, step := range w.steps {
 		byName[step.Name] = step
@@ -158,4 +152,6 @@ func (w *Workflow) checkHandlers(p *syntax.Reporter) {
 				"failure; read ${failure.step} and ${failure.reason} instead", handler.Name, example)
 		}
 	}
+	problems, _ := p.Err().(Problems)
+	return problems
 }

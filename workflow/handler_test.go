@@ -166,12 +166,9 @@ func TestUnreachableHandlers(t *testing.T) {
 		"when: failed, with: {command: [x, '${steps.train.reason}']}":             false,
 		"when: failed, with: {command: [x, '${failure.step} ${failure.reason}']}": false,
 	} {
-		w, err := Compile("spec.yaml", specHead+steps+"  tell: {operator: command, "+handler+"}", Options{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if got := w.UnreachableHandlers(); (got != nil) != unreachable || len(w.Warnings()) != len(got) {
-			t.Errorf("%s: problems %v, warnings %v", handler, got, w.Warnings())
+		_, err := Compile("spec.yaml", specHead+steps+"  tell: {operator: command, "+handler+"}", Options{})
+		if (err != nil) != unreachable || (unreachable && !strings.Contains(err.Error(), "can never run")) {
+			t.Errorf("%s: got %v", handler, err)
 		}
 	}
 }

@@ -6,7 +6,6 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/workflow/internal/operator"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
@@ -35,16 +34,11 @@ func (w *Workflow) checkImage(step syntax.Field, p *syntax.Reporter) {
 			image = w.steps[i].Image
 		}
 	}
-	if image == "" || strings.Contains(image, "@sha256:") || strings.Contains(image, "${") {
-		return
-	}
-	model := step.Value.Get("with").Get("model")
-	cached := operator.OfStep(step.Value).Computes && model.Get("class") == nil && model.Get("command") == nil
-	if cache := step.Value.Get("cache"); cache != nil {
-		cached = cache.Value != false
-	}
-	if cached {
+	if cache := step.Value.Get("cache"); cache != nil && cache.Value != false && hasMovableImage(image) && !strings.Contains(image, "${") {
 		p.Report(n.At, "image %s: the step cache does not detect when a tag moves to another image; "+
 			"name a digest, as in IMAGE@sha256:DIGEST, or set 'cache: false'", image)
 	}
 }
+
+// hasMovableImage reports whether an image is named by a tag, which may later name another image.
+func hasMovableImage(image string) bool { return image != "" && !strings.Contains(image, "@sha256:") }

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/edition"
 )
 
 func compileOneStep(step string) (*Workflow, error) {
@@ -69,5 +70,14 @@ func TestDeploymentTakesAnImage(t *testing.T) {
 	}
 	if _, _, err := CompileDeployment(`{"model": "a@1", "image": "two words"}`, names); err == nil {
 		t.Error("an invalid image was accepted")
+	}
+}
+
+func TestBuiltInStepIsCachedOnlyInAPinnedImage(t *testing.T) {
+	for image, want := range map[string]bool{"": true, "torch@sha256:0123": true, "torch:2": false} {
+		step := &weirv1.Step{Operator: "evaluate", Config: "{}", Reuse: true, Image: image}
+		if got := ResultKey(&weirv1.Run{Edition: uint32(edition.Newest)}, step) != ""; got != want {
+			t.Errorf("image %q: cached is %t", image, got)
+		}
 	}
 }

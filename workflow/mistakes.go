@@ -22,6 +22,11 @@ func (d *document) checkMistakes() {
 		checkFolds(step, d.Reporter)
 		checkTemplates(step.Value.Get("with"), d.Reporter)
 	}
+	visitRespelled(d.root, func(n *syntax.Node) {
+		if operator.OctalPattern.MatchString(n.Text) { // 0.10 may well mean 0.1, but nobody pads a number that is not text.
+			reportSpelling(n, d.Reporter)
+		}
+	})
 }
 
 // checkTemplates reports the templates of Airflow and Argo within n, which may be nil.

@@ -12,9 +12,9 @@ import (
 // literals maps references such as "each.rate" and "inputs.rate" to the values that the spec lists for them.
 type literals map[string][]*syntax.Node
 
-// checkSpelling warns of numbers whose spelling changes when they are inserted into a string. Loops and inputs hold
+// visitRespelled visits the values whose spelling may change when they are inserted into a string. Loops and inputs hold
 // parsed values, so 3.10 arrives as 3.1, whereas it stays 3.10 if it is written directly in a string setting.
-func checkSpelling(root *syntax.Node, p *syntax.Reporter) {
+func visitRespelled(root *syntax.Node, visit func(*syntax.Node)) {
 	known := make(literals)
 	for _, f := range root.Get("inputs").FieldsOrNil() {
 		kind, defaultValue := f.Value.Get("type"), f.Value.Get("default")
@@ -22,16 +22,16 @@ func checkSpelling(root *syntax.Node, p *syntax.Reporter) {
 			known["inputs."+f.Name] = []*syntax.Node{defaultValue}
 		}
 	}
-	known.checkSteps(root.Get("steps"), p)
+	known.checkSteps(root.Get("steps"), visit)
 }
 
-func (l literals) checkSteps(steps *syntax.Node, p *syntax.Reporter) {
+func (l literals) checkSteps(steps *syntax.Node, visit func(*syntax.Node)) {
 	for _, step := range steps.FieldsOrNil() {
-		inner := l.withLoop(step.Value.Get("each"), p)
-		inner.checkSteps(step.Value.Get("steps"), p)
+		inner := l.withLoop(step.Value.Get("each"), visit)
+		inner.checkSteps(step.Value.Get("steps"), visit)
 		// The Python package chooses the spelling in the workflows that it writes, so their users cannot change it.
 		if with := step.Value.Get("with"); with != nil && !callsFunction(with.Get("command")) {
-			inner.checkSetting(operator.OfStep(step.Value).Settings, with, p)
+			inner.checkSetting(operator.OfStep(step.Value).Settings, with, visit)
 		}
 	}
 }
@@ -41,9 +41,9 @@ func callsFunction(command *syntax.Node) bool {
 	return command != nil && len(command.Items) > 3 && command.Items[1].Text == "-m" && command.Items[2].Text == "weir"
 }
 
-// withLoop returns the literals that are visible in the body of a loop. It warns of octal numbers, whose value changes
+// withLoop returns the literals that are visible in the body of a loop. It visits octal numbers, whose value changes
 // wherever they are used.
-func (l literals) withLoop(each *syntax.Node, p *syntax.Reporter) literals {
+func (l literals) withLoop(each *syntax.Node, visit func(*syntax.Node)) literals {
 	if each == nil {
 		return l
 	}
@@ -51,7 +51,7 @@ func (l literals) withLoop(each *syntax.Node, p *syntax.Reporter) literals {
 	add := func(name string, n *syntax.Node) {
 		local[name] = append(local[name], n)
 		if n.Form == syntax.FormInteger && operator.OctalPattern.MatchString(n.Text) {
-			reportSpelling(n, p)
+			visit(n)
 		}
 	}
 	for _, item := range each.Items {
@@ -73,12 +73,12 @@ func (l literals) withLoop(each *syntax.Node, p *syntax.Reporter) literals {
 	return all
 }
 
-func (l literals) checkSetting(t Type, n *syntax.Node, p *syntax.Reporter) {
+func (l literals) checkSetting(t Type, n *syntax.Node, visit func(*syntax.Node)) {
 	for _, item := range n.Items {
-		l.checkSetting(t.Member(""), item, p)
+		l.checkSetting(t.Member(""), item, visit)
 	}
 	for _, f := range n.Fields {
-		l.checkSetting(t.Member(f.Name), f.Value, p)
+		l.checkSetting(t.Member(f.Name), f.Value, visit)
 	}
 	if n.Form != syntax.FormString {
 		return
@@ -91,7 +91,7 @@ func (l literals) checkSetting(t Type, n *syntax.Node, p *syntax.Reporter) {
 		}
 		for _, value := range l[strings.Join(r.Path, ".")] {
 			if !isWholeValue || !strings.Contains(strings.ToLower(value.Text), "e-") { // The same holds for a loop value such as 1e-3.
-				reportSpelling(value, p)
+				visit(value)
 			}
 		}
 	}

@@ -11,15 +11,21 @@ import (
 
 const spellingHead = "apiVersion: weir/v1\nkind: Workflow\nname: a\n"
 
+func TestPaddedNumberIsRefused(t *testing.T) {
+	_, err := Compile("a.yaml", spellingHead+"steps: {a: {each: [07, 10], operator: command, with: {command: [echo, '2027-${each}']}}}", Options{})
+	if err == nil || !strings.Contains(err.Error(), `write "07" in quotes`) {
+		t.Errorf("got %v", err)
+	}
+}
+
 func TestChangedSpellingIsReported(t *testing.T) {
 	const echo = "operator: command, with: {command: [echo, %]}"
 	for _, c := range []struct{ inputs, step, argument, want string }{
-		{"", "each: [3.9, 3.10, 010, 1e3, 0x10, '3.20', 7], " + echo, `"py${each}"`, "3.10 010 1e3 0x10"},
+		{"", "each: [3.9, 3.10, 1e3, 0x10, '3.20', 7], " + echo, `"py${each}"`, "3.10 1e3 0x10"},
 		{"", "each: {v: [11.0, 1e-3, True]}, " + echo, `"${each.v}"`, "11.0 True"},
 		{"", "each: [{v: 1e-3, w: 2.0}], steps: {b: {" + echo + "}}", `"model-${each.v}"`, "1e-3"},
 		{"", "each: [2.0], steps: {b: {each: 1..2, " + echo + "}}", `"x${each}"`, ""},
 		{"", "each: [2.0], operator: command, with: {command: [python3, -m, weir, 'a.py:f', --x, %]}", `"${each}"`, ""},
-		{"", "each: [1.0, 010], operator: command, with: {command: [echo], code: none}, description: %", "x", "010"},
 		{"inputs: {n: {type: number, default: 1.10}}\n", echo, `"v${inputs.n}"`, "1.10"},
 		{"inputs: {n: {type: number, default: 1.10}}\n", echo, `"${inputs.n}"`, ""},
 		{"inputs: {n: {type: string, default: 1.10}}\n", echo, `"v${inputs.n}"`, ""},

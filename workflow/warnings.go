@@ -34,8 +34,7 @@ func (w *Workflow) Warnings() []Problem {
 		w.checkImage(step, p)
 		operator.ReportWarnings(step, p)
 	}
-	w.checkHandlers(p)
-	checkSpelling(w.document.root, p)
+	visitRespelled(w.document.root, func(n *syntax.Node) { reportSpelling(n, p) })
 	found, _ := p.Err().(Problems)
 	return append(found, w.trainingWarnings...)
 }

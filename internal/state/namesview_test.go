@@ -39,11 +39,14 @@ func TestDeploymentOfAnotherTeamsModelIsUnsharedUntilShared(t *testing.T) {
 	other := deployEntry("", deployVersion(1, `,"name":"other"`))
 	other.Team = "speech"
 	l.mustApply(t, other)
-	if own, other := l.UnsharedTeam("own", "price"), l.UnsharedTeam("other", "price"); own != "" || other != "speech" {
+	if own, other := l.UnsharedTeam("own", "speech", "price"), l.UnsharedTeam("other", "", "price"); own != "" || other != "speech" {
 		t.Errorf("got the teams %q and %q, want none and speech", own, other)
 	}
+	if team := l.UnsharedTeam("new", "speech", "price"); team != "speech" {
+		t.Errorf("a new deployment gets the team %q, want speech", team)
+	}
 	l.mustApply(t, shareName("model", "price", "speech"))
-	if team := l.UnsharedTeam("other", "price"); team != "" {
+	if team := l.UnsharedTeam("other", "", "price"); team != "" {
 		t.Errorf("a shared model is unshared for %s", team)
 	}
 }

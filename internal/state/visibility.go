@@ -61,13 +61,16 @@ func (m *Machine) mayUse(kind, name string, teams rbac.Teams) bool {
 	return teams.Has(base.Team) || slices.ContainsFunc(base.SharedWith, teams.Has)
 }
 
-// UnsharedTeam returns the team of a deployment if a model is neither its own nor shared with it, and otherwise "".
-func (m *Machine) UnsharedTeam(deployment, model string) string {
-	o := m.deploymentRecord(deployment)
-	if o == nil || m.mayUse(access.KindModel, model, rbac.Teams{access.TeamName(o.deployment.Team)}) {
+// UnsharedTeam returns the team of a deployment if a model is neither its own nor shared with it, and otherwise "". team is the
+// one that a new deployment would get.
+func (m *Machine) UnsharedTeam(deployment, team, model string) string {
+	if o := m.deploymentRecord(deployment); o != nil {
+		team = access.TeamName(o.deployment.Team)
+	}
+	if m.mayUse(access.KindModel, model, rbac.Teams{team}) {
 		return ""
 	}
-	return access.TeamName(o.deployment.Team)
+	return team
 }
 
 // visibleTo reports whether the owner is visible to m.

@@ -172,9 +172,6 @@ func TestHandlerReportsWhyAStepFailed(t *testing.T) {
 	if r.code != 2 || advice == nil {
 		t.Fatalf("%+v", r)
 	}
-	if run := p.submit(); !strings.Contains(run.stderr, "warning:") || !strings.Contains(run.stderr, advice[0]) {
-		t.Errorf("submit does not warn: %s", run.stderr)
-	}
 	p = newProject(t, p.cluster, fmt.Sprintf(steps, "${run.number}: "+advice[1]+"; ${steps.load.reason}"))
 	p.write("flow/out.sh", outputScript)
 	run := p.submit()

@@ -77,6 +77,9 @@ func runPredict(ctx context.Context, step Step, config workflow.PredictConfig) (
 	if output.encoder.Records == 0 {
 		return nil, Permanent(fmt.Errorf("no records in %s", files[0].Path))
 	}
+	if p.invalid == int(output.encoder.Records) {
+		return nil, Permanent(fmt.Errorf("no record has a valid prediction; the first is %s: %w", p.firstInvalid, errNotFinite))
+	}
 	table, err := output.close(ctx)
 	if err != nil {
 		return nil, err

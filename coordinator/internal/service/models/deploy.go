@@ -48,27 +48,21 @@ func (h Handler) Deploy(ctx context.Context, request *weirv1.DeployRequest) (*we
 		if err != nil {
 			return nil, leader.UserError(err)
 		}
-		return &weirv1.DeployResponse{
-			Names: names, Change: changeOf(result), WorkingCopies: c.workingCopies(ctx, deploys), Warnings: c.sharingWarnings(names, deploys),
-		}, nil
+		return &weirv1.DeployResponse{Names: names, Change: changeOf(result), WorkingCopies: c.workingCopies(ctx, deploys)}, nil
 	}
 }
 
-// sharingWarnings names the deployments that give a team the predictions of a model that is not shared with it.
-func (c *call) sharingWarnings(names []string, deploys *weirv1.Deploys) (warnings []string) {
-	c.View(func(m *state.Machine) {
-		for i, deploying := range deploys.GetDeployments() {
-			var config workflow.DeployConfig
-			if json.Unmarshal([]byte(deploying.GetConfig()), &config) != nil || config.Model.Point != "" {
-				continue // A checkpoint cannot be shared.
-			}
-			if team := m.UnsharedTeam(names[i], config.Model.Name); team != "" {
-				warnings = append(warnings, fmt.Sprintf("deployment %s belongs to team %s, which can now request predictions of the unshared model %s; "+
-					"if you did not intend that, remove the deployment, and deploy again with --team", names[i], team, config.Model.Name))
-			}
-		}
-	})
-	return warnings
+// checkSharing refuses a deployment that would give a team the predictions of a model that is not shared with it.
+func checkSharing(m *state.Machine, callerTeam string, config workflow.DeployConfig) error {
+	if config.Model.Point != "" {
+		return nil // A checkpoint cannot be shared.
+	}
+	name := cmp.Or(config.Name, config.Model.Name)
+	if team := m.UnsharedTeam(name, callerTeam, config.Model.Name); team != "" {
+		return fmt.Errorf("deployment %s would serve team %s, with which the model %s is not shared; share the model, or deploy it for its own team with --team",
+			name, team, config.Model.Name)
+	}
+	return nil
 }
 
 // changeOf returns the number of a deployment change, which the state machine returns in result.RunID.
@@ -136,7 +130,7 @@ func (c *call) compileDeployments(ctx context.Context, settings []string) (deplo
 				check.Config.AcceptedSegment, err = stateview.AcceptSpikes(m, followed[i].training)
 			}
 			if err == nil {
-				err = c.checkSubscriptions(m, check.Config.Notify)
+				err = cmp.Or(c.checkSubscriptions(m, check.Config.Notify), checkSharing(m, auth.CallerTeam(ctx), check.Config))
 			}
 			if err != nil {
 				problems = append(problems, messagePrefix(i, len(settings), "")+err.Error())

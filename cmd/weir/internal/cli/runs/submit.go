@@ -42,9 +42,6 @@ This command does not need a cluster.`,
 			if err != nil {
 				return err
 			}
-			if problems := submission.Workflow.UnreachableHandlers(); problems != nil { // 'weir submit' only warns about these.
-				return exitcode.Wrap(exitcode.Usage, problems)
-			}
 			output.Warnings(cmd.ErrOrStderr(), submission.Warnings())
 			return output.Printf(cmd.OutOrStdout(), "%s is valid: workflow %s, %s\n",
 				args[0], submission.Workflow.Name, humanize.Amount(len(submission.Workflow.Steps()), "step"))
