@@ -2688,7 +2688,7 @@ type DeployResponse struct {
 	Change uint64 `protobuf:"varint,2,opt,name=change,proto3" json:"change,omitempty"`
 	// Code that the deployed versions imported when they were created, but do not contain.
 	WorkingCopies []*WorkingCopy `protobuf:"bytes,3,rep,name=working_copies,json=workingCopies,proto3" json:"working_copies,omitempty"`
-	// Consequences that the caller may not intend, such as serving a model to a team that it is not shared with.
+	// Consequences that the caller may not intend.
 	Warnings      []string `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

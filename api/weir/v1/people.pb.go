@@ -559,9 +559,11 @@ func (x *ChangeTeamResponse) GetSuspendedSchedules() []string {
 type RemovePersonRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// User name.
-	Person        string `protobuf:"bytes,1,opt,name=person,proto3" json:"person,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Person string `protobuf:"bytes,1,opt,name=person,proto3" json:"person,omitempty"`
+	// Do not revoke the join tokens that the user has created, for example because machine images contain them.
+	KeepJoinTokens bool `protobuf:"varint,3551,opt,name=keep_join_tokens,json=keepJoinTokens,proto3" json:"keep_join_tokens,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RemovePersonRequest) Reset() {
@@ -601,14 +603,23 @@ func (x *RemovePersonRequest) GetPerson() string {
 	return ""
 }
 
+func (x *RemovePersonRequest) GetKeepJoinTokens() bool {
+	if x != nil {
+		return x.KeepJoinTokens
+	}
+	return false
+}
+
 type RemovePersonResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Names of the schedules that the removal suspended.
 	SuspendedSchedules []string `protobuf:"bytes,1,rep,name=suspended_schedules,json=suspendedSchedules,proto3" json:"suspended_schedules,omitempty"`
 	// Ids of the join tokens that the user has created, which are still valid.
-	JoinTokens    []string `protobuf:"bytes,2,rep,name=join_tokens,json=joinTokens,proto3" json:"join_tokens,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	JoinTokens []string `protobuf:"bytes,2,rep,name=join_tokens,json=joinTokens,proto3" json:"join_tokens,omitempty"`
+	// Ids of the join tokens that the removal has revoked.
+	RevokedJoinTokens []string `protobuf:"bytes,3552,rep,name=revoked_join_tokens,json=revokedJoinTokens,proto3" json:"revoked_join_tokens,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *RemovePersonResponse) Reset() {
@@ -651,6 +662,13 @@ func (x *RemovePersonResponse) GetSuspendedSchedules() []string {
 func (x *RemovePersonResponse) GetJoinTokens() []string {
 	if x != nil {
 		return x.JoinTokens
+	}
+	return nil
+}
+
+func (x *RemovePersonResponse) GetRevokedJoinTokens() []string {
+	if x != nil {
+		return x.RevokedJoinTokens
 	}
 	return nil
 }
@@ -1335,9 +1353,11 @@ type AccessChange struct {
 	//	*AccessChange_RemovePerson
 	//	*AccessChange_Audited
 	//	*AccessChange_Buckets
-	Change        isAccessChange_Change `protobuf_oneof:"change"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Change isAccessChange_Change `protobuf_oneof:"change"`
+	// With remove_person: also revoke the join tokens that the user has created. Since log format 12.
+	RevokesJoinTokens bool `protobuf:"varint,3553,opt,name=revokes_join_tokens,json=revokesJoinTokens,proto3" json:"revokes_join_tokens,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *AccessChange) Reset() {
@@ -1429,6 +1449,13 @@ func (x *AccessChange) GetBuckets() *ChangeBucketAccessRequest {
 		}
 	}
 	return nil
+}
+
+func (x *AccessChange) GetRevokesJoinTokens() bool {
+	if x != nil {
+		return x.RevokesJoinTokens
+	}
+	return false
 }
 
 type isAccessChange_Change interface {
@@ -1580,13 +1607,15 @@ const file_weir_v1_people_proto_rawDesc = "" +
 	"\aremoved\x18\x04 \x01(\bR\aremoved\"h\n" +
 	"\x12ChangeTeamResponse\x12!\n" +
 	"\x04team\x18\x01 \x01(\v2\r.weir.v1.TeamR\x04team\x12/\n" +
-	"\x13suspended_schedules\x18\x02 \x03(\tR\x12suspendedSchedules\"-\n" +
+	"\x13suspended_schedules\x18\x02 \x03(\tR\x12suspendedSchedules\"X\n" +
 	"\x13RemovePersonRequest\x12\x16\n" +
-	"\x06person\x18\x01 \x01(\tR\x06person\"h\n" +
+	"\x06person\x18\x01 \x01(\tR\x06person\x12)\n" +
+	"\x10keep_join_tokens\x18\xdf\x1b \x01(\bR\x0ekeepJoinTokens\"\x99\x01\n" +
 	"\x14RemovePersonResponse\x12/\n" +
 	"\x13suspended_schedules\x18\x01 \x03(\tR\x12suspendedSchedules\x12\x1f\n" +
 	"\vjoin_tokens\x18\x02 \x03(\tR\n" +
-	"joinTokens\"\xd6\x01\n" +
+	"joinTokens\x12/\n" +
+	"\x13revoked_join_tokens\x18\xe0\x1b \x03(\tR\x11revokedJoinTokens\"\xd6\x01\n" +
 	"\x10ReadAuditRequest\x120\n" +
 	"\x05since\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05since\x120\n" +
 	"\x05until\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x16\n" +
@@ -1631,14 +1660,15 @@ const file_weir_v1_people_proto_rawDesc = "" +
 	"\x13TakeTerminalRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\",\n" +
 	"\x14TakeTerminalResponse\x12\x14\n" +
-	"\x05token\x18\x01 \x01(\tR\x05token\"\xb4\x02\n" +
+	"\x05token\x18\x01 \x01(\tR\x05token\"\xe5\x02\n" +
 	"\fAccessChange\x12+\n" +
 	"\x05grant\x18\x01 \x01(\v2\x13.weir.v1.TokenGrantH\x00R\x05grant\x12#\n" +
 	"\fremove_token\x18\x02 \x01(\tH\x00R\vremoveToken\x120\n" +
 	"\x04team\x18\x03 \x01(\v2\x1a.weir.v1.ChangeTeamRequestH\x00R\x04team\x12%\n" +
 	"\rremove_person\x18\x04 \x01(\tH\x00R\fremovePerson\x12.\n" +
 	"\aaudited\x18\x05 \x01(\v2\x12.weir.v1.AuditMarkH\x00R\aaudited\x12?\n" +
-	"\abuckets\x18\xc2\x03 \x01(\v2\".weir.v1.ChangeBucketAccessRequestH\x00R\abucketsB\b\n" +
+	"\abuckets\x18\xc2\x03 \x01(\v2\".weir.v1.ChangeBucketAccessRequestH\x00R\abuckets\x12/\n" +
+	"\x13revokes_join_tokens\x18\xe1\x1b \x01(\bR\x11revokesJoinTokensB\b\n" +
 	"\x06change\"\x9b\x01\n" +
 	"\n" +
 	"TokenGrant\x12*\n" +
