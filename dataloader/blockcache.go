@@ -26,6 +26,11 @@ type BlockStore interface {
 	Touch(ctx context.Context, key string) (exists bool, err error)
 }
 
+// blockDeleter is a BlockStore that can delete the objects whose keys begin with a prefix.
+type blockDeleter interface {
+	DeleteAll(ctx context.Context, prefix string) error
+}
+
 // BlockCache decodes each large file once, and lets later readers use its blocks instead of parsing it. It never changes the
 // records. The fields must not be changed after its first use.
 type BlockCache struct {
@@ -126,8 +131,8 @@ type fileIndex struct {
 	Bytes     int64
 	Records   int
 	IsEmpty   bool // the file has not even a header
-	// Blocks has a hash of what each block was made from. It is part of the block's key, so a file that changes while it is
-	// decoded cannot replace a block.
+	// Blocks has a hash of everything that each block was made from, including the header. It is part of the block's key, and
+	// an index is stored only once the file's digest is verified. A file that has changed can thus neither add nor replace a block.
 	Blocks [][2]uint64
 	// BlockBytes is the size of the largest block.
 	BlockBytes int
@@ -167,10 +172,11 @@ type decodedFile struct {
 	rules tabular.Rules
 	dir   string
 
-	mu       sync.Mutex // guards the following fields, and is held while the file is decoded
-	index    *fileIndex // nil until it is known
-	rebuilds int
-	touched  time.Time
+	mu         sync.Mutex // guards the following fields, and is held while the file is decoded
+	index      *fileIndex // nil until it is known
+	rebuilds   int
+	rebuildErr error // of the last rebuild
+	touched    time.Time
 }
 
 // touchInterval is how often a reader postpones the expiry of a file's blocks.
@@ -258,9 +264,23 @@ func (f *decodedFile) open(ctx context.Context, open Opener, mayDecode bool) (*f
 	}
 	if index.Irregular != "" {
 		f.cache.bypass(f.file.Path, index.Irregular)
+		f.discard(ctx)
 	}
 	f.index = index
 	return index, nil
+}
+
+// discard deletes what a failed decoder has stored, unless another decoder has finished the file meanwhile.
+func (f *decodedFile) discard(ctx context.Context) {
+	if exists, err := f.cache.Store.Touch(ctx, f.dir+indexObject); err == nil && !exists {
+		f.deleteAll(ctx)
+	}
+}
+
+func (f *decodedFile) deleteAll(ctx context.Context) {
+	if store, ok := f.cache.Store.(blockDeleter); ok {
+		_ = store.DeleteAll(ctx, f.dir+"/") // Garbage collection deletes the rest.
+	}
 }
 
 // fetch calls read, which reports whether it has found its object intact. If not, fetch decodes the file again and retries.
@@ -286,13 +306,16 @@ func (f *decodedFile) rebuild(ctx context.Context, open Opener, rebuilds int) er
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.rebuilds > rebuilds {
-		return nil
+		return f.rebuildErr
 	}
 	f.rebuilds++
 	index, err := f.decode(ctx, open, false)
 	if err == nil && index.Irregular != "" {
-		return &StoreError{fmt.Errorf("decode %s again: %s", f.file.Path, index.Irregular)}
+		// Without the index, the next attempt of the step parses the file, and does not miss the same block again.
+		f.deleteAll(ctx)
+		err = &StoreError{fmt.Errorf("decode %s again: %s", f.file.Path, index.Irregular)}
 	}
+	f.rebuildErr = err
 	return err
 }
 

@@ -52,6 +52,13 @@ func (s *memoryBlocks) Touch(ctx context.Context, key string) (bool, error) {
 	return content != nil, err
 }
 
+func (s *memoryBlocks) DeleteAll(_ context.Context, prefix string) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.DeleteFunc(s.objects, func(key string, _ []byte) bool { return strings.HasPrefix(key, prefix) })
+	return nil
+}
+
 // memoryFiles holds input files, and counts the bytes that are read from them in sequence.
 type memoryFiles struct {
 	contents map[string][]byte
@@ -450,33 +457,86 @@ func TestSharesCoverTheBacklog(t *testing.T) {
 	}
 }
 
-// A file that differs from its digest leaves nothing that a later reader would use.
+// A file that differs from its digest leaves nothing that a later reader would use, wherever it was changed, and whenever a
+// decoder has read it.
 func TestChangedFileIsNotCached(t *testing.T) {
 	useSmallBlocks(t)
-	random, files, store := rand.New(rand.NewPCG(1, 2)), new(memoryFiles), newMemoryBlocks()
+	random := rand.New(rand.NewPCG(1, 2))
 	original := ordersCSV(random, 2000, "")
-	d := ordersOf(files.add("1.csv", original))
-	files.contents["1.csv"], d.Blocks = ordersCSV(random, 2000, ""), &BlockCache{Store: store}
-	if _, err := Divide(t.Context(), files.open, d); err == nil || !strings.Contains(err.Error(), "changed during the run") {
-		t.Fatalf("got %v", err)
+	edits := map[string][]byte{
+		"all records": ordersCSV(random, 2000, ""),
+		"one record":  bytes.Replace(original, []byte("Rome"), []byte("Bonn"), 1),
+		"header":      bytes.Replace(original, []byte("user,city"), []byte("city,user"), 1),
 	}
-	files.contents["1.csv"] = original
-	_, want := divideToJSON(t, files.open, d, nil)
-	if _, got := divideToJSON(t, files.open, d, &BlockCache{Store: store}); got != want {
-		t.Errorf("got %s, want %s", got, want)
+	for edit, edited := range edits {
+		for _, when := range []string{"first decoding", "killed decoding", "rebuild"} {
+			t.Run(edit+"/"+when, func(t *testing.T) {
+				files, store := new(memoryFiles), newMemoryBlocks()
+				d := ordersOf(files.add("1.csv", original))
+				parts, want := divideToJSON(t, files.open, d, nil)
+				ctx, kill := context.WithCancel(t.Context())
+				defer kill()
+				switch when {
+				case "killed decoding":
+					store.beforePut = func(string) error {
+						if len(store.objects) > 20 {
+							kill()
+						}
+						return nil
+					}
+				case "rebuild":
+					divideToJSON(t, files.open, d, &BlockCache{Store: store})
+					maps.DeleteFunc(store.objects, func(key string, _ []byte) bool {
+						return strings.Contains(key, "/000003-") || strings.HasSuffix(key, "/statistics")
+					})
+				}
+				files.contents["1.csv"], d.Blocks = edited, &BlockCache{Store: store}
+				if _, err := Divide(ctx, files.open, d); err == nil || (ctx.Err() == nil && !strings.Contains(err.Error(), "changed during the run")) {
+					t.Fatalf("got %v", err)
+				}
+				files.contents["1.csv"] = original
+				if _, got := divideToJSON(t, files.open, d, &BlockCache{Store: store}); got != want {
+					t.Errorf("got %.300s, want %.300s", got, want)
+				}
+				checkBlockTable(t, random, files.open, parts.Train.WithBlocks(&BlockCache{Store: store}), mustOpen(t, files.open, parts.Train))
+			})
+		}
 	}
 }
 
-// A store that fails costs time, not the split.
-func TestSplitWithoutWritableStore(t *testing.T) {
+// A store that fills up costs time, not the split, and gets its space back.
+func TestSplitInFullStore(t *testing.T) {
 	useSmallBlocks(t)
-	files, store := new(memoryFiles), newMemoryBlocks()
-	store.beforePut = func(string) error { return errors.New("no space left") }
-	d := ordersOf(files.add("1.csv", ordersCSV(rand.New(rand.NewPCG(1, 2)), 500, "")))
-	cache := &BlockCache{Store: store}
-	_, got := divideToJSON(t, files.open, d, cache)
-	reason := cache.Bypassed()["1.csv"]
-	if _, want := divideToJSON(t, files.open, d, nil); got != want || !strings.Contains(reason, "no space left") {
-		t.Errorf("got %s because of %v, want %s", got, reason, want)
+	for _, capacity := range []int{0, 10} {
+		files, store := new(memoryFiles), newMemoryBlocks()
+		store.beforePut = func(string) error {
+			if len(store.objects) >= capacity {
+				return errors.New("no space left")
+			}
+			return nil
+		}
+		d := ordersOf(files.add("1.csv", ordersCSV(rand.New(rand.NewPCG(1, 2)), 500, "")))
+		cache := &BlockCache{Store: store}
+		_, got := divideToJSON(t, files.open, d, cache)
+		reason := cache.Bypassed()["1.csv"]
+		if _, want := divideToJSON(t, files.open, d, nil); got != want || !strings.Contains(reason, "no space left") {
+			t.Errorf("got %s because of %v, want %s", got, reason, want)
+		}
+		if len(store.objects) > 1 { // The statistics may stay.
+			t.Errorf("%d objects remain", len(store.objects))
+		}
 	}
+}
+
+// A reader that cannot replace a lost block fails, but the next one parses the file.
+func TestLostBlockInFullStore(t *testing.T) {
+	useSmallBlocks(t)
+	random, files, store := rand.New(rand.NewPCG(1, 2)), new(memoryFiles), newMemoryBlocks()
+	parts, _ := divideToJSON(t, files.open, ordersOf(files.add("1.csv", ordersCSV(random, 500, ""))), &BlockCache{Store: store})
+	maps.DeleteFunc(store.objects, func(key string, _ []byte) bool { return strings.Contains(key, "/000003-") })
+	store.beforePut = func(string) error { return errors.New("no space left") }
+	if _, err := Open(t.Context(), files.open, parts.Train.WithBlocks(&BlockCache{Store: store})); !errors.As(err, new(*StoreError)) {
+		t.Fatalf("got %v, want an error that is retried", err)
+	}
+	compareTables(t, mustOpen(t, files.open, parts.Train), mustOpen(t, files.open, parts.Train.WithBlocks(&BlockCache{Store: store})), random)
 }

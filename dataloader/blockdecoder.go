@@ -75,10 +75,12 @@ func (f *decodedFile) decode(ctx context.Context, open Opener, mayResume bool) (
 	return &fileIndex{Irregular: err.Error()}, nil
 }
 
-func hashOf(content string) (hash [2]uint64) {
+func hashOf(parts ...string) (hash [2]uint64) {
 	for i := range hash {
 		digest := xxhash.NewWithSeed(uint64(i))
-		_, _ = digest.WriteString(content) // It never fails.
+		for _, part := range parts {
+			_, _ = digest.WriteString(part) // It never fails.
+		}
 		hash[i] = digest.Sum64()
 	}
 	return hash
@@ -194,6 +196,7 @@ func (f *decodedFile) decodeLines(ctx context.Context, open Opener, mayResume bo
 	if d.reader == nil {
 		return nil, csv.ErrIrregular
 	}
+	d.header = d.reader.ChunkContext()
 	chunks, err := d.reader.Chunks()
 	if err == nil && mayResume {
 		err = d.resume(ctx, chunks)
@@ -224,6 +227,7 @@ type lineDecoder struct {
 	*decodedFile
 	*progress
 	reader *csv.Reader
+	header string // what the meaning of a chunk depends on
 	labels map[string]bool
 	all    []*lineParser
 	idle   chan *lineParser
@@ -248,7 +252,7 @@ func (d *lineDecoder) resume(ctx context.Context, chunks *csv.Chunks) error {
 	}
 	for _, hash := range earlier.Index.Blocks {
 		chunk, _, err := chunks.Next(d.BlockRecords)
-		if errors.Is(err, io.EOF) || (err == nil && hashOf(chunk) != hash) {
+		if errors.Is(err, io.EOF) || (err == nil && hashOf(d.header, chunk) != hash) {
 			return errOtherProgress
 		} else if err != nil {
 			return err
@@ -280,7 +284,7 @@ func (d *lineDecoder) decodeSome(ctx context.Context, chunks *csv.Chunks) (err e
 		i := count
 		parsing.Go(func() (err error) {
 			defer d.cache.threads.release()
-			hashes[i] = hashOf(chunk)
+			hashes[i] = hashOf(d.header, chunk)
 			if labels[i], err = parser.parse(chunk, lines); err != nil {
 				return err // The parser holds a part of the chunk, so it is not used again.
 			}

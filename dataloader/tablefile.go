@@ -8,7 +8,9 @@ import (
 	"encoding/json"
 	"errors"
 	"hash/crc32"
+	"strconv"
 
+	"github.com/weir-ml/weir/dataloader/internal/block"
 	"github.com/weir-ml/weir/dataloader/internal/dictionary"
 	"github.com/weir-ml/weir/internal/kernel"
 )
@@ -90,11 +92,15 @@ func (d Dataset) Name() string {
 			return ""
 		}
 	}
+	format := string(tableMagic[:])
+	if d.Decoding != nil { // The table is built from blocks, and is only as trustworthy as they are.
+		format += strconv.Itoa(block.Format)
+	}
 	description, err := json.Marshal(struct {
 		Format   string
 		Numerics string
 		Dataset  Dataset
-	}{string(tableMagic[:]), kernel.Numerics, d})
+	}{format, kernel.Numerics, d})
 	if err != nil {
 		return "" // The dataset has a non-finite number, so Describe did not produce it.
 	}

@@ -55,3 +55,8 @@ func (s blockStore) Put(ctx context.Context, key string, content []byte) error {
 func (s blockStore) Touch(ctx context.Context, key string) (bool, error) {
 	return s.store.Touch(ctx, s.prefix+key)
 }
+
+// DeleteAll lets a decoder that has failed free the space of its blocks.
+func (s blockStore) DeleteAll(ctx context.Context, prefix string) error {
+	return blob.DeleteAll(ctx, s.store, s.prefix+prefix)
+}

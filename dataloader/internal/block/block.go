@@ -4,7 +4,7 @@
 // a category through the block's dictionary of that category, unless most of them are distinct. All numbers are little-endian.
 //
 //	size         content
-//	4            format, 1
+//	4            format, 2
 //	4            number of records, n
 //	4            number of labels; each follows as its length in 4 bytes, and its text
 //	per category 4: the length of its dictionary, or 0 if its cells are keys; then the dictionary, 8 bytes per key
@@ -24,8 +24,9 @@ import (
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
 )
 
-// Format is the number of the stored format. A new format gets new names, so blocks are never migrated.
-const Format = 1
+// Format is the number of the stored format. A new format gets new names, so blocks are never migrated. Format 1
+// has the same layout, but its blocks may have been decoded under a header that the file does not have.
+const Format = 2
 
 // Shape describes the records of a block. It is not stored.
 type Shape struct {

@@ -3,6 +3,7 @@ package csv
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"unicode/utf8"
@@ -83,6 +84,11 @@ func (c *Chunks) readMore(text []byte) ([]byte, error) {
 		err = nil
 	}
 	return text[:len(text)+n], err
+}
+
+// ChunkContext identifies what a fork takes from the text before the chunks. Equal chunks have equal records only if it is equal too.
+func (c *Reader) ChunkContext() string {
+	return fmt.Sprintf("%q %q %t\n", c.Header, c.scanner.separator, c.scanner.lenient)
 }
 
 // Fork returns a reader for chunks of the same file. It must be called before the columns of c are bound.
