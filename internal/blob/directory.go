@@ -35,6 +35,8 @@ type directory struct {
 	syncedDirs dirSet
 	// attach is checksum.Attach, except in tests of file systems that lack it.
 	attach func(*os.File, checksum.Sum) error
+	// freeBytes is the function of that name, except in tests.
+	freeBytes func(dir string) (uint64, bool)
 }
 
 // maxSyncedDirs bounds a dirSet. Every run has its own directories, and other processes delete them, so a long-lived
@@ -76,7 +78,7 @@ func openDirectory(ctx context.Context, dir string) (*directory, error) {
 	if err != nil {
 		return nil, fmt.Errorf("blob: %w", err)
 	}
-	d := &directory{root: root, attach: checksum.Attach}
+	d := &directory{root: root, attach: checksum.Attach, freeBytes: freeBytes}
 	if err := d.removeStaleTemps(ctx); err != nil {
 		return nil, errors.Join(fmt.Errorf("blob: clean %s: %w", path.Join(dir, tempDir), err), root.Close())
 	}
@@ -306,7 +308,11 @@ func (d *directory) inDir(dir string, publish func() error) error {
 func (d *directory) Close() error { return d.root.Close() }
 
 // write writes content to a temporary file and passes its name to publish, which gives the file its final name.
-func (d *directory) write(ctx context.Context, key string, content []byte, sync bool, publish func(tempName string) error) (err error) {
+func (d *directory) write(ctx context.Context, key string, content []byte, sync bool, publish func(tempName string) error) error {
+	return d.withRoom(ctx, key, len(content), func() error { return d.writeOnce(ctx, key, content, sync, publish) })
+}
+
+func (d *directory) writeOnce(ctx context.Context, key string, content []byte, sync bool, publish func(tempName string) error) (err error) {
 	release := limiterFrom(ctx).Acquire()
 	file, name, err := d.createTemp()
 	if err != nil {

@@ -54,7 +54,9 @@ func (w *Watched) Put(ctx context.Context, key string, content []byte) error {
 // PutUnsynced implements Store.
 func (w *Watched) PutUnsynced(ctx context.Context, key string, content []byte) error {
 	err := w.Store.PutUnsynced(ctx, key, content)
-	w.recordError(ctx, err)
+	if _, isCache := BlockCacheDir(key); !isCache { // No work waits for the cache.
+		w.recordError(ctx, err)
+	}
 	return err
 }
 

@@ -94,7 +94,7 @@ func hasAnyPrefix(key string, prefixes []string) bool {
 }
 
 // Decoded is the directory of decoded files (D22). Each team has its own, because their names follow from digests alone.
-const Decoded = "decoded/"
+const Decoded = blob.BlockCachePrefix
 
 // DecodedPrefix returns the directory of a team's decoded files.
 func DecodedPrefix(team string) string { return Decoded + cmp.Or(team, DefaultTeam) + "/" }
