@@ -10,6 +10,7 @@
 //  1. A key under an unknown prefix, or of an unknown form, is kept.
 //  2. Nothing is deleted within MinAge of its last write. Writers touch content that they would otherwise upload again,
 //     which protects uploads whose run has not been submitted yet. A full store has no such uploads; see fullStoreCutoff.
+//     The block cache is exempt; see blockPolicy.
 //  3. Nothing is deleted unless every reference could be read.
 //  4. Nothing is deleted before the state that justifies it would survive a restore (Cluster.AwaitDurable).
 //  5. A jump of the clock does not make data older at once (Cluster.DeletionTime).
@@ -71,8 +72,10 @@ const (
 	Measure Mode = iota
 	// DryRun also finds the garbage.
 	DryRun
-	// Prune also deletes it.
+	// Prune also deletes it. For both modes, the garbage includes the idle part of the block cache.
 	Prune
+	// periodic is Prune without an admin's request, so it keeps the blocks that later runs may use.
+	periodic
 	numModes
 )
 
@@ -141,7 +144,7 @@ func (c *Collector) pruneIfDue(ctx context.Context) time.Duration {
 		return min(remaining, pruneInterval)
 	}
 	if err == nil {
-		c.request(Prune)
+		c.request(periodic)
 	}
 	if err == nil || errors.Is(err, blob.ErrNotFound) {
 		if err := c.store.Put(ctx, prunedKey, nil); err != nil && ctx.Err() == nil { // A full store needs the pass most.
@@ -168,7 +171,7 @@ func (c *Collector) runJob(ctx context.Context, mode Mode) {
 		c.logger.Warn("scan of the blob store failed", "error", err)
 	case report.Incomplete != nil:
 		c.logger.Warn("garbage collection is suspended", "error", report.Incomplete)
-	case mode == Prune && report.GarbageObjects > 0:
+	case mode >= Prune && report.GarbageObjects > 0:
 		c.logger.Info("garbage deleted", "objects", report.GarbageObjects, "bytes", report.GarbageBytes)
 	}
 	c.mu.Lock()
@@ -193,6 +196,9 @@ func (c *Collector) request(mode Mode) *job {
 	wait.Notify(c.wake)
 	return j
 }
+
+// CollectSoon starts an automatic pass ahead of its time, and does not wait for it.
+func (c *Collector) CollectSoon() { c.request(periodic) }
 
 // Latest returns the report of the last successful pass, or nil.
 func (c *Collector) Latest() *Report {

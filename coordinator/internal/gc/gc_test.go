@@ -159,7 +159,6 @@ func TestEveryPrefixHasARule(t *testing.T) {
 			"trainings/101/train/1/model.json", "trainings/x/y",
 			"checkpoints/" + runID(5) + "/train/a",                   // lost, but the state names it
 			"models/m/again/model.json", "logs/" + runID(6) + "/old", // their directories get a recent key
-			"decoded/default/used/000000",
 		}
 		deleted := []string{
 			"models/m/removed/model.json", "models/m/removed/weights", "models/m/failed/weights", "logs/deployment/gone/1/a",
@@ -176,12 +175,11 @@ func TestEveryPrefixHasARule(t *testing.T) {
 			c.write(key, "x")
 		}
 		time.Sleep(MinAge - time.Minute)
-		if report := c.run(Prune); report.GarbageObjects > 0 {
+		if report := c.run(periodic); report.GarbageObjects > 0 {
 			t.Fatalf("deleted within the grace period: %v", report.Garbage)
 		}
 		time.Sleep(testRetention)
 		recent := []string{"models/m/again/weights", "logs/" + runID(6) + "/new", "results/b", "requests/up/2", "logs/deployment/up/1/b"}
-		recent = append(recent, "decoded/default/used/index")
 		for _, key := range recent {
 			c.write(key, "x")
 		}

@@ -31,10 +31,16 @@ type pass struct {
 	// bases maps the directories whose row files a kept model shares to its team. unregistered waits for that to be complete.
 	bases        map[string]string
 	unregistered []unit
+	// blocks has the files of the block cache, which wait for the usage of their teams.
+	blocks []unit
 }
 
 func (c *Collector) runPass(ctx context.Context, mode Mode) (*Report, error) {
 	started := time.Now()
+	blocks := &blockPolicy{now: started, isRequested: mode != periodic}
+	if mode == periodic {
+		mode = Prune
+	}
 	now, err := c.cluster.DeletionTime(ctx)
 	if err != nil {
 		return nil, err
@@ -57,6 +63,7 @@ func (c *Collector) runPass(ctx context.Context, mode Mode) (*Report, error) {
 	if p.mode != Measure {
 		if c.cluster.IsStoreFull() {
 			p.fullCutoff = fullStoreCutoff(state, now)
+			blocks.isFull = true
 		}
 		if p.isUnneeded, err = c.findUnneeded(ctx, p.catalog, state); err != nil {
 			return nil, err
@@ -81,6 +88,13 @@ func (c *Collector) runPass(ctx context.Context, mode Mode) (*Report, error) {
 	}
 	if err := p.collectObjects(ctx); err != nil {
 		return nil, fmt.Errorf("collect objects: %w", err)
+	}
+	if p.mode != Measure {
+		blocks.cutoff = p.cutoff
+		blocks.readTeams(state)
+		if err := p.collectBlocks(ctx, blocks, c.cluster.Quotas()); err != nil {
+			return nil, err
+		}
 	}
 	p.catalog.sizes.addTo(p.tally, p.graph)
 	p.graph.previous, c.graph = nil, p.graph

@@ -38,6 +38,8 @@ type unit struct {
 	tables tablestore.Dir
 	// bases has the directories of the versions whose row files a model shares.
 	bases []string
+	// isBlocks marks a file of the block cache, which collectBlocks settles.
+	isBlocks bool
 
 	objects, bytes uint64
 	oldest, newest time.Time
@@ -102,7 +104,7 @@ func (p *pass) unitOf(key string, mlflowTeams map[string]string) unit {
 	case kind+"/" == usage.HistoryPrefix: // Only the history of a node that is gone becomes this old.
 		return unit{name: key, writtenBefore: p.cutoff.Add(-usage.Retention)}
 	case kind+"/" == scope.Decoded && depth > 3: // A reader touches one key of the directory.
-		return unit{name: dir(3), team: parts[1], writtenBefore: p.cutoff}
+		return unit{name: dir(3), team: parts[1], isBlocks: true}
 	case IsCache(key), kind+"/" == cas.SuspectPrefix:
 		return unit{name: key, writtenBefore: p.cutoff}
 	case kind == "check", strings.HasPrefix(key, "cluster/checks/"): // Left by a probe that was interrupted.
@@ -221,6 +223,10 @@ func (p *pass) isExpired(u unit) bool {
 
 // finish settles a unit whose keys have all been visited. It leaves the directories of unregistered models to finishModels.
 func (p *pass) finish(ctx context.Context, u unit) error {
+	if u.isBlocks {
+		p.blocks = append(p.blocks, u)
+		return nil
+	}
 	if u.tables != "" {
 		if err := p.collectTables(ctx, &u); err != nil {
 			return fmt.Errorf("collect %s: %w", u.name, err)

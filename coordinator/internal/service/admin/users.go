@@ -181,6 +181,9 @@ func (h Handler) ChangeTeam(ctx context.Context, request *weirv1.ChangeTeamReque
 	if err != nil {
 		return nil, err
 	}
+	if request.GetRemoved() && request.GetMember() == "" { // The team's block cache must not outlive it.
+		c.retention.Collector().CollectSoon()
+	}
 	response := &weirv1.ChangeTeamResponse{SuspendedSchedules: suspended}
 	c.View(func(m *state.Machine) {
 		for _, team := range m.Directory().Teams() {

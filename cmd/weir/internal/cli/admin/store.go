@@ -34,7 +34,8 @@ func NewStoreCommand() *cobra.Command {
 		Long: `Show the blob store's usage by run and model, and each team's usage and quota.
 
 The store holds checkpoints, logs, exported models and objects. Dataset files and the
-inputs and outputs of steps are listed as "objects". Identical content is stored once.`,
+inputs and outputs of steps are listed as "objects". Identical content is stored once.
+The block cache is listed as "decoded", and counts toward no team's usage.`,
 		Example: `  weir store
   weir store --all -o json`,
 		Args: cobra.NoArgs,
@@ -84,7 +85,7 @@ func printStore(ctx context.Context, w io.Writer, client weirv1.ControlClient, r
 	garbage = max(garbage, response.GetGarbageBytes()) // Older coordinators send only the list.
 	fmt.Fprintf(w, "\n%s in total", humanize.Bytes(total))
 	if garbage > 0 {
-		fmt.Fprintf(w, ", of which %s is unreferenced; delete it with 'weir store prune'", humanize.Bytes(garbage))
+		fmt.Fprintf(w, ", of which %s is unreferenced or cached; delete it with 'weir store prune'", humanize.Bytes(garbage))
 	}
 	return output.Println(w)
 }
@@ -164,7 +165,10 @@ old cache entries and the logs of removed deployments.
 
 Data is deleted only after it has been unused for the retention period
 ('weir coordinator --keep-files'), or for three days if it belonged to a removed run.
-On a full store, unreferenced files are kept for only a minute.`,
+On a full store, unreferenced files are kept for only a minute.
+
+This command also empties the block cache ("decoded"), which later steps fill again. It spares
+the recently used blocks of teams that have an unfinished run, unless the store is full.`,
 		Example: `  weir store prune --dry-run
   weir store prune`,
 		Args: cobra.NoArgs,
