@@ -37,6 +37,7 @@ func (g gradientLoop) newResidentTable() *residentTable {
 	if !isSmall || references > sparse.MaxStepCount || g.table.Block(0, 1).Bags != nil {
 		return nil
 	}
+	keys = slices.Clone(keys) // The server keeps them, and may write its rows back after the dataset is unmapped.
 	t := &residentTable{
 		Resident: shard.Resident{Keys: keys, Values: make([]float32, len(keys)*d)}, dimension: d,
 		gradients: make([]shard.ResidentGradient, replicas), indices: make([][]uint32, replicas),
