@@ -78,6 +78,8 @@ type State struct {
 	Marks []uint64
 	// Missed counts, by tensor index, the updates in which a tensor had no gradient.
 	Missed map[int]uint64
+	// IsLast makes a Writer verify all chunks that it reuses instead of a sample, because no later checkpoint will repair one.
+	IsLast bool
 }
 
 // Live gives incremental access to a snapshot of a partition that is still being updated.

@@ -301,7 +301,12 @@ func TestCorruptChunkIsRewritten(t *testing.T) {
 		t.Error(err)
 	}
 	corrupt()
-	// Later checkpoints reuse the corrupt chunk until one of them scrubs it.
+	last := states[0]
+	last.Version, last.IsLast = m.Version+1000, true
+	if err := writeWithBase(t, store, []checkpoint.State{last}, m.Key()).Verify(t.Context(), store); err != nil {
+		t.Errorf("the last checkpoint of a job reuses the corrupt chunk: %v", err)
+	}
+	// Other checkpoints reuse the corrupt chunk until one of them scrubs it.
 	for base := m.Key(); ; {
 		states[0].Version++
 		next := writeWithBase(t, store, states, base)

@@ -222,6 +222,13 @@ func TestReusableChunks(t *testing.T) {
 	if err = errors.Join(err, store.Delete(t.Context(), chunks[1].Key(training))); err != nil || base.Format != 3 {
 		t.Fatalf("format %d, error %v", base.Format, err)
 	}
+	last := state
+	last.IsLast = true
+	for round := range 16 {
+		if isReusable, err := w.Reusable(t.Context(), last, base.Key(), dir, chunks, round); err != nil || !isReusable[0] || isReusable[1] {
+			t.Errorf("round %d: the last checkpoint may reuse %v, %v; want all but the missing chunk", round, isReusable, err)
+		}
+	}
 	numRejected := func(base, dir string) (n [3]int) {
 		for round := range 16 {
 			isReusable, err := w.Reusable(t.Context(), state, base, dir, chunks, 1000+round)

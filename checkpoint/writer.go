@@ -107,7 +107,7 @@ func (w *Writer) AcquireCPU() (release func()) {
 func (w *Writer) WritePart(ctx context.Context, s State, base string) (Part, error) {
 	part := s.newPart()
 	part.Base = versionOf(base)
-	p := &partWriter{Writer: w, training: s.Training, version: s.Version}
+	p := &partWriter{Writer: w, training: s.Training, version: s.Version, isLast: s.IsLast}
 	var err error
 	if p.inline, p.spilled, err = w.baseChunks(ctx, base, int(s.Partition)); err != nil {
 		return Part{}, err
@@ -147,7 +147,7 @@ func (w *Writer) WritePart(ctx context.Context, s State, base string) (Part, err
 // and the ones in other directories than dir, which the job must hold (H9). It verifies a sample, and rejects damaged ones.
 // The samples of 16 successive rounds cover all chunks.
 func (w *Writer) Reusable(ctx context.Context, s State, base, dir string, chunks []Chunk, round int) ([]bool, error) {
-	p := &partWriter{Writer: w, training: s.Training, version: s.Version}
+	p := &partWriter{Writer: w, training: s.Training, version: s.Version, isLast: s.IsLast}
 	var err error
 	if p.inline, p.spilled, err = w.baseChunks(ctx, base, int(s.Partition)); err != nil {
 		return nil, err
@@ -159,7 +159,7 @@ func (w *Writer) Reusable(ctx context.Context, s State, base, dir string, chunks
 		known := p.baseChunk(chunk.SHA256, dir)
 		isHeld := dir != "" && chunk.Dir != "" && chunk.Dir != dir
 		isReusable[i] = isHeld || (known != nil && known.Key(s.Training) == chunk.Key(s.Training))
-		if !isReusable[i] || scrubRound(chunk) != round%scrubOneIn {
+		if !isReusable[i] || (!s.IsLast && scrubRound(chunk) != round%scrubOneIn) {
 			continue
 		}
 		group.Go(func() error {
@@ -184,6 +184,7 @@ type partWriter struct {
 	*Writer
 	training string
 	version  uint64
+	isLast   bool             // see State.IsLast
 	inline   map[string]Chunk // the base's inline chunks, by digest
 	spilled  map[string]Chunk // the base's chunks in this partition's Contents, by digest
 	group    *errgroup.Group  // writes in flight
@@ -334,7 +335,7 @@ const scrubOneIn = 16
 // shouldScrub reports whether to verify a reused chunk. The sample differs for each version.
 func (p *partWriter) shouldScrub(chunk Chunk) bool {
 	sum := sha256.Sum256(fmt.Append(nil, chunk.SHA256, p.version))
-	return sum[0]%scrubOneIn == 0
+	return p.isLast || sum[0]%scrubOneIn == 0
 }
 
 // scrubRound returns the round in which Reusable verifies a chunk.

@@ -99,6 +99,7 @@ func (s *host) writePart(ctx context.Context, a *weirv1.Assignment, p *partition
 		Training: a.GetTraining(), Lineage: a.GetLineage(), Version: f.Version, Partition: p.index,
 		Partitions: int(a.GetPartitions()), First: first, Live: p.live(f.Frozen),
 		Chain: f.Chain, Records: f.Records, Loss: f.Loss, Skipped: f.Skipped, Marks: f.Marks, Missed: f.Missed,
+		IsLast: f.Version == s.spec.Config.LastVersion(),
 	}
 	s.meter.Begin(timing.Checkpoint)
 	cause := s.meter.BeginWait(weirv1.ProcessWait_CAUSE_STORE)

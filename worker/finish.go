@@ -63,6 +63,11 @@ func (j *gradientJob) finish(ctx context.Context) (map[string]any, error) {
 		return nil, Permanent(fmt.Errorf("model digest mismatch at step %d: the parameter servers have %s, but %s is recorded in checkpoint %s",
 			last, digest, committed.GetModelDigest(), committed.GetManifest()))
 	}
+	if j.scoreEvery == 0 { // Otherwise the job outputs its best version.
+		if err := j.verifyOutput(ctx, committed.GetManifest(), last); err != nil {
+			return nil, err
+		}
+	}
 	if err := j.storeMetrics(ctx); err != nil {
 		return nil, err
 	}
@@ -73,7 +78,7 @@ func (j *gradientJob) finish(ctx context.Context) (map[string]any, error) {
 	trained := j.output(model.Trained{
 		Checkpoint: committed.GetManifest(), Version: last, Digest: digest, Parallel: j.config.ModelParallel, History: j.history(last),
 	}, 0)
-	if j.scoreEvery == 0 { // Otherwise the job outputs its best version.
+	if j.scoreEvery == 0 {
 		if err := j.recordOutputs(ctx, &trained); err != nil {
 			return nil, err
 		}

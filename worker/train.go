@@ -64,6 +64,7 @@ type trainer struct {
 	digestBuffer        atomic.Pointer[[]float32] // reusable buffer for the parameters of a checkpoint
 	suspectStep         uint64                    // a training step that is computed again without overlap; see checkFinite
 	notedSkipped        bool                      // see noteSkipped
+	hasReportedDamage   bool                      // see verifyOutput
 
 	// State of the ssp and async modes; see async.go.
 	prevReplicas []*replica // replicas under the previous assignment
@@ -157,10 +158,6 @@ func newTrainer(cfg Config, step Step, session Session, o *orderState) *trainer 
 func (t *trainer) start(ctx context.Context) (map[string]any, error) {
 	if t.scripts == nil { // Otherwise the number of steps is known only at the end.
 		t.checkSchedule()
-		if t.config.Batch == 1 && len(t.config.Model.Image) == 0 && t.model.NumAverages() > 0 {
-			t.step.Notes.Notef("with a batch size of 1, batch_norm maps all records to the same value and the model cannot learn; " +
-				"increase 'batch', or use layer_norm")
-		}
 	}
 	t.scoreEvery = t.config.ScoreEvery()
 	return t.runJob(ctx)

@@ -303,6 +303,9 @@ func (j *treeJob) finish(ctx context.Context) (map[string]any, error) {
 		return nil, Permanent(fmt.Errorf("model digest mismatch at step %d: the trees have %s, but %s is recorded in checkpoint %s",
 			j.last, digest, committed.GetModelDigest(), committed.GetManifest()))
 	}
+	if err := j.verifyOutput(ctx, committed.GetManifest(), j.last); err != nil {
+		return nil, err
+	}
 	if err := j.storeMetrics(ctx); err != nil {
 		return nil, err
 	}

@@ -137,6 +137,9 @@ func (j *validatedJob) finish(ctx context.Context) (map[string]any, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := j.verifyOutput(ctx, best.Checkpoint, best.Version); err != nil {
+		return nil, err
+	}
 	outputs, err := j.job.finish(ctx)
 	if err != nil {
 		return nil, err

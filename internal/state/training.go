@@ -69,7 +69,7 @@ func (c change) commitCheckpoint(checkpoint *weirv1.Checkpoint) error {
 }
 
 // dropDamaged permanently discards a corrupt checkpoint in favor of the previous one. A job that was restoring the
-// corrupt checkpoint rolls back immediately.
+// corrupt checkpoint rolls back immediately, and so does one that was about to output it.
 func (c change) dropDamaged(damage *weirv1.CheckpointDamage) error {
 	run, step, err := c.FindTraining(damage.GetTraining())
 	if err != nil {
@@ -88,7 +88,8 @@ func (c change) dropDamaged(damage *weirv1.CheckpointDamage) error {
 	}
 	version := c.state.Checkpoints[i].Version
 	c.state.Checkpoints = slices.Delete(c.state.Checkpoints, i, i+1)
-	if isDamaged(step.Checkpoint) {
+	wasLatest := isDamaged(step.Checkpoint)
+	if wasLatest {
 		step.Checkpoint = nil
 		if intact := rules.CloneMatching(c.state.Checkpoints, func(c *weirv1.Checkpoint) bool { return c.Training == damage.Training }); len(intact) > 0 {
 			step.Checkpoint = proto.CloneOf(intact[len(intact)-1])
@@ -99,7 +100,8 @@ func (c change) dropDamaged(damage *weirv1.CheckpointDamage) error {
 			Kind: weirv1.EventKind_EVENT_KIND_CHECKPOINT, Step: step.Name, Version: step.Checkpoint.GetVersion(),
 			Message: c.phrase(wording.CheckpointCorrupt, version, step.Name, step.Checkpoint.GetVersion(), damage.Reason),
 		})
-		if proc.IsActive(step) && isDamaged(step.Assignment.GetRestore()) {
+		mustRecompute := wasLatest && step.Assignment != nil && c.Has(rules.Chains)
+		if proc.IsActive(step) && (isDamaged(step.Assignment.GetRestore()) || mustRecompute) {
 			return c.rollBack(run, step)
 		}
 		return nil

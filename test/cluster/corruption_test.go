@@ -3,15 +3,18 @@ package cluster_test
 import (
 	"context"
 	"crypto/rand"
+	"fmt"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/test/budget"
 )
 
@@ -119,6 +122,70 @@ func TestCorruptCheckpointFallsBackToPrevious(t *testing.T) {
 					t.Errorf("no event reports the corruption\n%s", describe(run))
 				}
 			})
+		})
+	}
+}
+
+// tearingStore truncates the first chunks that are written for one version.
+type tearingStore struct {
+	blob.Store
+	version   string
+	remaining atomic.Int64
+}
+
+func (s *tearingStore) tear(key string, content []byte) []byte {
+	if strings.Contains(key, fmt.Sprintf("/chunks/%012s/", s.version)) && s.remaining.Add(-1) >= 0 {
+		return content[:len(content)/2]
+	}
+	return content
+}
+
+func (s *tearingStore) Create(ctx context.Context, key string, content []byte) (bool, error) {
+	return s.Store.Create(ctx, key, s.tear(key, content))
+}
+
+func (s *tearingStore) Put(ctx context.Context, key string, content []byte) error {
+	return s.Store.Put(ctx, key, s.tear(key, content))
+}
+
+// H10: a job recomputes a damaged last checkpoint, and fails if it cannot get an intact output.
+func TestJobDoesNotSucceedWithDamagedCheckpoint(t *testing.T) {
+	t.Parallel()
+	for name, test := range map[string]struct {
+		spec, version string // version names the output that has the version to damage
+		torn          int64
+		want          weirv1.RunState
+	}{
+		"hosted":             {fmt.Sprintf(hostedSpec, ""), "versions", 1, weirv1.RunState_RUN_STATE_SUCCEEDED},
+		"separate processes": {fmt.Sprintf(hostedSpec, "workers: 2"), "versions", 1, weirv1.RunState_RUN_STATE_SUCCEEDED},
+		"every attempt":      {fmt.Sprintf(hostedSpec, ""), "versions", 1000, weirv1.RunState_RUN_STATE_FAILED},
+		"an earlier best":    {withValidation, "best", 1, weirv1.RunState_RUN_STATE_FAILED},
+	} {
+		t.Run(name, func(t *testing.T) {
+			train := func(store *tearingStore, want weirv1.RunState) (run *weirv1.Run) {
+				withOneNode(t, func(c *cluster, client *control.Client, _ *launcher) {
+					store.Store = c.blobs
+					c.blobs = store
+					run = c.runToEnd(client, &weirv1.SubmitRunRequest{RequestId: rand.Text(), Spec: test.spec, Inputs: digitsInputs(t)}, want)
+					if want == weirv1.RunState_RUN_STATE_SUCCEEDED {
+						if err := checkpointOf(c.t, c, run.Id, run.Steps[1].Outputs[test.version]).Verify(c.t.Context(), c.blobs); err != nil {
+							t.Error(err)
+						}
+					}
+				})
+				return run
+			}
+			outputs := train(new(tearingStore), weirv1.RunState_RUN_STATE_SUCCEEDED).Steps[1].Outputs
+			store := &tearingStore{version: outputs[test.version]}
+			store.remaining.Store(test.torn)
+			run := train(store, test.want)
+			if test.want == weirv1.RunState_RUN_STATE_FAILED {
+				if !strings.Contains(describe(run), "the checkpoint of the trained model") {
+					t.Errorf("the failure does not name the checkpoint\n%s", describe(run))
+				}
+			} else if run.Steps[1].Outputs["digest"] != outputs["digest"] || store.remaining.Load() >= test.torn {
+				t.Errorf("no chunk was torn, or the digest is not %s\n%s", outputs["digest"], describe(run))
+			}
 		})
 	}
 }

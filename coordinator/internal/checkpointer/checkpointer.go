@@ -268,8 +268,8 @@ func (c *Committer) commit(
 	return nil
 }
 
-// ReportDamage retires a checkpoint that a parameter server could not restore. If the coordinator finds the checkpoint
-// intact, it keeps the checkpoint: the server must be using a different store or have had a transient read error, and
+// ReportDamage retires a checkpoint that a parameter server could not restore, or a worker could not verify. If the
+// coordinator finds the checkpoint intact, it keeps the checkpoint: the task must be using a different store or have had a transient read error, and
 // exits with an error.
 func ReportDamage(ctx context.Context, t *leader.Term, damage *weirv1.CheckpointDamage) error {
 	if !t.Has(rules.Damage) {
@@ -279,7 +279,7 @@ func ReportDamage(ctx context.Context, t *leader.Term, damage *weirv1.Checkpoint
 		return t.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_Damage{Damage: damage}})
 	}
 	if err := checkpoint.Confirm(ctx, t.Blobs(), damage.GetManifest(), damage.GetChunk()); !errors.Is(err, checkpoint.ErrDamaged) {
-		t.Logger().Warn("a parameter server reported a damaged checkpoint, but the coordinator cannot confirm it",
+		t.Logger().Warn("a task reported a damaged checkpoint, but the coordinator cannot confirm it",
 			"manifest", damage.GetManifest(), "reason", damage.GetReason(), "error", err)
 		return nil
 	}
