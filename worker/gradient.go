@@ -2,6 +2,7 @@ package worker
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -95,6 +96,10 @@ func loadObjective(ctx context.Context, step Step, config *workflow.TrainConfig)
 	}
 	if err := trainspec.CheckModel(config, o.model); err != nil {
 		return o, Permanent(err)
+	}
+	if config.Batch == 1 && config.Model.Program == nil && len(config.Model.Image) == 0 && o.model.NumAverages() > 0 {
+		return o, Permanent(errors.New("batch: with a batch size of 1, batch_norm maps all records to the same value and the model cannot learn; " +
+			"increase 'batch', or use layer_norm"))
 	}
 	o.numCategories, o.owners = len(config.Data.Schema.Categories), embedtable.Owners(o.model, config.Data.Schema.Edition)
 	if o.division, err = o.model.Divide(config.ModelParallel, config.Model); err != nil {

@@ -3,6 +3,7 @@ package worker_test
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training/optim"
@@ -26,16 +27,26 @@ func TestCosineScheduleSpansJobByDefault(t *testing.T) {
 	}
 }
 
-func TestIneffectiveSettingsCauseWarnings(t *testing.T) {
-	for want, mutate := range map[string]func(*workflow.TrainConfig){
-		"reaches only 0.1 of its full value": func(c *workflow.TrainConfig) { c.Optimizer.Schedule = optim.Schedule{Name: "constant", WarmUp: 400} },
-		"batch_norm maps all records to the same value": func(c *workflow.TrainConfig) {
-			c.Batch, c.Epochs = 1, 1
-			c.Model.Layers = []model.Layer{{Type: "dense", Units: 3}, {Type: "batch_norm"}}
-		},
-	} {
-		if got := trainOnce(t, mutate); !strings.Contains(got.Notes, want) {
-			t.Errorf("no warning %q in %+v", want, got)
-		}
+func TestUnfinishedWarmUpCausesWarning(t *testing.T) {
+	got := trainOnce(t, func(c *workflow.TrainConfig) { c.Optimizer.Schedule = optim.Schedule{Name: "constant", WarmUp: 400} })
+	if !strings.Contains(got.Notes, "reaches only 0.1 of its full value") {
+		t.Errorf("no warning in %+v", got)
 	}
+}
+
+func TestBatchNormOfOneRecordIsRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		config := trainConfig(t)
+		config.Batch, config.Epochs = 1, 1
+		config.Model.Layers = []model.Layer{{Type: "dense", Units: 3}, {Type: "batch_norm"}}
+		g := newGang(t, config)
+		g.begin(1, 1)
+		if f := <-g.failure; !f.GetPermanent() || !strings.Contains(f.GetMessage(), "use layer_norm") {
+			t.Errorf("delivered %v, want a permanent failure with a remedy", f)
+		}
+		for _, tk := range g.tasks() {
+			tk.cancel()
+			<-tk.result
+		}
+	})
 }

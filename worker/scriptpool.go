@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"math/bits"
 	"os"
 	"path/filepath"
@@ -454,11 +453,9 @@ func (s *scriptPool) mergeOutputs(scriptOutputs, outputs map[string]any) {
 	if outputs["loss"] == 0.0 && s.omitsLoss() { // A nonzero loss came from another replica.
 		delete(outputs, "loss")
 	}
-	for _, name := range slices.Sorted(maps.Keys(scriptOutputs)) {
+	for name, value := range scriptOutputs {
 		if _, exists := outputs[name]; !exists {
-			outputs[name] = scriptOutputs[name]
-		} else if path, isFile := s.config.Files[name]; isFile {
-			s.notes.Notef("%s is not an output, because the training job has its own output %q; give it another name in 'files'", path, name)
+			outputs[name] = value
 		}
 	}
 }

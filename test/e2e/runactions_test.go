@@ -43,7 +43,7 @@ var runActions = []struct {
 	want   reactions
 }{
 	{"run ls", reactions{"": works("succeeded")}},
-	{"run show 1", reactions{"": works("fit."), "loop": works("model.npy is not an output")}},
+	{"run show 1", reactions{"": works("fit.")}},
 	{"run watch 1", reactions{"": works("succeeded")}},
 	{"run logs 1", reactions{"": works("")}},
 	{"run metrics 1", reactions{"": works("step ")}},

@@ -83,6 +83,14 @@ func (c *ReplicateConfig) Training(l Loop, layout *model.Layout, by edition.Edit
 	return config, c.Fork.normalize()
 }
 
+var replicateOutputs = []Output{
+	{Name: "model", Kind: Trained, Doc: "Trained parameters."},
+	{Name: "digest", Kind: Text, Doc: "Digest of all parameters. Identical training jobs produce the same digest."},
+	{Name: "loss", Kind: Number, Doc: "Mean loss of the last training step, if the script reports it."},
+	{Name: "versions", Kind: Integer, Doc: "Number of training steps."},
+	{Name: "skipped", Kind: Integer, Doc: "Number of training steps that were skipped; see the 'non_finite' setting."},
+}
+
 var _ = register(Operator{
 	Name: "replicate", position: 11,
 	Traits:  Traits{Trains: true, CustomLoop: true},
@@ -100,13 +108,7 @@ var _ = register(Operator{
 		gangSetting("checkpoint_every"), gangSetting("checkpoint_interval"), gangSetting("checkpoint_keep"), gangSetting("checkpoint_history"),
 		gangSetting("clip_norm"), gangSetting("non_finite"), gangSetting("transfer_precision"), instructionSetSetting, forkSetting,
 	),
-	Outputs: []Output{
-		{Name: "model", Kind: Trained, Doc: "Trained parameters."},
-		{Name: "digest", Kind: Text, Doc: "Digest of all parameters. Identical training jobs produce the same digest."},
-		{Name: "loss", Kind: Number, Doc: "Mean loss of the last training step, if the script reports it."},
-		{Name: "versions", Kind: Integer, Doc: "Number of training steps."},
-		{Name: "skipped", Kind: Integer, Doc: "Number of training steps that were skipped; see the 'non_finite' setting."},
-	},
+	Outputs:     replicateOutputs,
 	OpenOutputs: true,
 	Gang:        []Place{{Role: weirv1.Role_ROLE_WORKER, Count: "workers"}, {Role: weirv1.Role_ROLE_PS, Count: "servers"}},
 	Retries:     1, Restarts: 10, rule: replicateRule,
@@ -115,6 +117,12 @@ var _ = register(Operator{
 func replicateRule(config map[string]any, with *syntax.Node) (setting, problem string) {
 	if setting, problem := combinationRule(config, with); problem != "" {
 		return setting, problem
+	}
+	files, _ := config["files"].(map[string]any)
+	for _, output := range replicateOutputs {
+		if _, collides := files[output.Name]; collides {
+			return "files", fmt.Sprintf("files: the training job has its own output %q; give the file another name, such as %[1]s_file", output.Name)
+		}
 	}
 	return gangRule(config, with, syntax.ToUint64(config["replicas"]), "replicas")
 }

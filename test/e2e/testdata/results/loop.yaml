@@ -6,4 +6,4 @@ inputs:
 steps:
   fit:
     operator: replicate
-    with: {command: [python3, loop.py, "${inputs.size}"], replicas: 1, servers: 1, files: {best: model.npy, model: model.npy}}
+    with: {command: [python3, loop.py, "${inputs.size}"], replicas: 1, servers: 1, files: {best: model.npy}}
