@@ -17,6 +17,7 @@ import (
 	"testing"
 
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -465,12 +466,12 @@ func TestChangedFileIsNotCached(t *testing.T) {
 	original := ordersCSV(random, 2000, "")
 	edits := map[string][]byte{
 		"all records": ordersCSV(random, 2000, ""),
-		"one record":  bytes.Replace(original, []byte("Rome"), []byte("Bonn"), 1),
-		"header":      bytes.Replace(original, []byte("user,city"), []byte("city,user"), 1),
+		"one record":  edit.First(original, "Rome", "Bonn"),
+		"header":      edit.First(original, "user,city", "city,user"),
 	}
-	for edit, edited := range edits {
+	for name, edited := range edits {
 		for _, when := range []string{"first decoding", "killed decoding", "rebuild"} {
-			t.Run(edit+"/"+when, func(t *testing.T) {
+			t.Run(name+"/"+when, func(t *testing.T) {
 				files, store := new(memoryFiles), newMemoryBlocks()
 				d := ordersOf(files.add("1.csv", original))
 				parts, want := divideToJSON(t, files.open, d, nil)

@@ -33,10 +33,11 @@ func TestDeploymentFollowsTrainingJob(t *testing.T) {
 	l.mustApply(t, submit("A", training))
 	ids := l.start(t)
 	l.mustApply(t, deployEntry("", &weirv1.Deploying{Config: `{"name": "live", "training": "A/train", "model": {"name": "live"}, "replicas": 1}`}))
+	lineage := uint32(1)
 	commit := func(version uint64) {
 		t.Helper()
 		l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Checkpoint{Checkpoint: &weirv1.Checkpoint{
-			Training: "A/train", Lineage: 1, Version: version, Base: version, Manifest: fmt.Sprintf("m%d", version), ModelDigest: fmt.Sprintf("c%d", version),
+			Training: "A/train", Lineage: lineage, Version: version, Base: version, Manifest: fmt.Sprintf("m%d", version), ModelDigest: fmt.Sprintf("c%d", version),
 		}}})
 	}
 	load := func(version uint64) {
@@ -78,20 +79,21 @@ func TestDeploymentFollowsTrainingJob(t *testing.T) {
 
 	// The job rolls back and recomputes the same parameters. The served checkpoint stays until there is a newer one.
 	l.mustApply(t, &weirv1.Entry{Command: &weirv1.Entry_Damage{Damage: &weirv1.CheckpointDamage{Training: "A/train", Manifest: "m40"}}})
+	lineage++
 	commit(35)
 	want("1.1.40", nil, 30, 35)
 	commit(45)
-	want("1.1.40", []string{"1.1.45"}, 30, 45)
+	want("1.1.40", []string{"1.2.45"}, 30, 45)
 	load(45)
 
 	// The finished job outputs its best version.
 	commit(50)
-	want("1.1.45", []string{"1.1.50"}, 45, 50)
+	want("1.2.45", []string{"1.2.50"}, 45, 50)
 	load(50)
 	l.mustApply(t, outputs(ids[0], map[string]string{"model": `{"checkpoint": "m45"}`}))
-	want("1.1.50", []string{"1.1.45"}, 45, 50)
+	want("1.2.50", []string{"1.2.45"}, 45, 50)
 	load(45)
-	want("1.1.45", nil, 45, 50)
+	want("1.2.45", nil, 45, 50)
 	if !l.NeedsFiles("A") {
 		t.Error("the job's files may expire although a deployment serves them")
 	}
