@@ -48,6 +48,9 @@ func FindNeeds(file, source string, o Options) (Needs, error) {
 		slices.Sort(needs.Workflows)
 		return needs, nil
 	}
+	if err := CheckCredentials(file, source, o); err != nil {
+		return needs, err
+	}
 	w, err := Compile(file, source, o)
 	if err != nil {
 		return needs, err

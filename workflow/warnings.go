@@ -36,7 +36,7 @@ func (w *Workflow) Warnings() []Problem {
 	}
 	visitRespelled(w.document.root, func(n *syntax.Node) { reportSpelling(n, p) })
 	found, _ := p.Err().(Problems)
-	return append(found, w.trainingWarnings...)
+	return slices.Concat(found, w.credentialWarnings(), w.trainingWarnings)
 }
 
 // allSteps returns the steps of a workflow or of a step, at any depth. Each step precedes the steps that it contains.

@@ -128,6 +128,9 @@ func (c *call) planRetry(ctx context.Context, run *weirv1.Run, request *weirv1.R
 			}
 		}
 		maps.Copy(other.Inputs, request.Inputs)
+		if err := workflow.CheckCredentials(fmt.Sprint("spec of run ", run.Number), other.Spec, workflow.Options{Inputs: other.Inputs}); err != nil {
+			return nil, err
+		}
 		other.Names = slices.DeleteFunc(other.Names, func(use *weirv1.NameUse) bool { // A name that is given again is resolved again.
 			return runnames.IsIn(use, request.Inputs) || runnames.IsIn(use, request.Settings)
 		})

@@ -200,6 +200,9 @@ func (h Handler) PutSchedule(ctx context.Context, request *weirv1.PutScheduleReq
 		if err == nil {
 			err = applySettings(run)
 		}
+		if err == nil {
+			err = checkCredentials(run)
+		}
 		if err != nil {
 			return nil, err
 		}

@@ -70,6 +70,9 @@ func (h Handler) SubmitRun(ctx context.Context, request *weirv1.SubmitRunRequest
 	if err == nil {
 		err = applySettings(request)
 	}
+	if err == nil && !request.GetAnew() { // A reproduction must be able to repeat any earlier run.
+		err = checkCredentials(request)
+	}
 	if err == nil && (request.Fork == nil || request.Fork.Publish) {
 		err = c.checkDeployPermission(request)
 	}
@@ -227,6 +230,15 @@ func checkSize(request interface {
 	if bytes := len(request.GetSpec()); bytes > maxSpecBytes {
 		return status.Errorf(codes.InvalidArgument, "%s has %d bytes, but the limit for a workflow is %d",
 			cmp.Or(request.GetSpecName(), "the workflow"), bytes, maxSpecBytes)
+	}
+	return nil
+}
+
+// checkCredentials rejects a request whose workflow or inputs contain a credential.
+func checkCredentials(request *weirv1.SubmitRunRequest) error {
+	options := workflow.Options{Inputs: request.GetInputs(), Workflows: request.GetWorkflows()}
+	if err := workflow.CheckCredentials(request.GetSpecName(), request.GetSpec(), options); err != nil {
+		return status.Error(codes.InvalidArgument, err.Error())
 	}
 	return nil
 }
