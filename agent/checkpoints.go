@@ -60,7 +60,6 @@ type checkpointUploader struct {
 	gang        bool // other ranks may write parts of a checkpoint
 	alwaysPrune bool // older entries are deleted, however the newest one was written
 	rank        uint32
-	deleted     string // the first deleted entry that does not look like an older checkpoint
 	warn        func(text string)
 }
 
@@ -80,7 +79,6 @@ const (
 		"directory that rank 0 wrote to $WEIR_CHECKPOINTS; to restore all files of all ranks, set 'checkpoints: shared'"
 	otherRanksWarning = "the files that ranks other than 0 wrote to $WEIR_CHECKPOINTS were not restored; " +
 		"to restore all files of all ranks, set 'checkpoints: shared'"
-	deletedWarning = "%s was deleted from $WEIR_CHECKPOINTS when a newer checkpoint was stored; to keep all files, set 'checkpoints: shared'"
 )
 
 // warn adds a warning to a command's notes and to its standard output. It avoids standard error, whose last line would be
@@ -209,7 +207,7 @@ func withoutDigits(name string) string {
 }
 
 // scan uploads the newest entry if it is new. An entry that was not renamed into place may be half written, so it must be
-// unchanged between two scans. Older entries are deleted only for a command that commits its checkpoints. Other commands
+// unchanged between two scans. Older checkpoints are deleted only for a command that commits its checkpoints. Other commands
 // manage their own files and may return to an older checkpoint, as frameworks do for the best model.
 func (u *checkpointUploader) scan(ctx context.Context, exited bool) {
 	found := u.newest()
@@ -239,11 +237,7 @@ func (u *checkpointUploader) scan(ctx context.Context, exited bool) {
 		return
 	}
 	u.forEachEntry(func(other checkpointEntry) {
-		if other.isOlderThan(found) {
-			if u.deleted == "" && withoutDigits(other.name) != withoutDigits(found.name) {
-				u.deleted = other.name
-				u.warn(fmt.Sprintf(deletedWarning, other.name))
-			}
+		if other.isOlderThan(found) && other.isVersionOf(found) {
 			_ = u.user.Do(func() error { return os.RemoveAll(filepath.Join(u.dir, other.name)) }) // leftovers are deleted with the work directory
 		}
 	})
@@ -252,9 +246,12 @@ func (u *checkpointUploader) scan(ctx context.Context, exited bool) {
 // put stores an entry. unmanaged means that the command did not commit the entry, so the command's state may include
 // other files too.
 func (u *checkpointUploader) put(ctx context.Context, e checkpointEntry, unmanaged bool) (*weirv1.Checkpoint, error) {
-	entries := 0
-	u.forEachEntry(func(checkpointEntry) { entries++ })
-	if unmanaged && (u.gang || entries > 1) {
+	entries, hasOtherFiles := 0, false
+	u.forEachEntry(func(other checkpointEntry) {
+		entries++
+		hasOtherFiles = hasOtherFiles || !other.isVersionOf(e)
+	})
+	if hasOtherFiles || (unmanaged && (u.gang || entries > 1)) {
 		if err := command.MarkPartial(ctx, u.store, u.location); err != nil {
 			return nil, err
 		}
@@ -269,6 +266,11 @@ func (u *checkpointUploader) newest() (newest checkpointEntry) {
 		}
 	})
 	return newest
+}
+
+// isVersionOf reports whether two entries look like successive checkpoints, unlike best.pt and last.pt.
+func (e checkpointEntry) isVersionOf(other checkpointEntry) bool {
+	return withoutDigits(e.name) == withoutDigits(other.name)
 }
 
 func (e checkpointEntry) isOlderThan(other checkpointEntry) bool {

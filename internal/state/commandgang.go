@@ -74,7 +74,7 @@ func (c change) finishCommand(o proc.Ref, status *weirv1.TaskStatus) error {
 			outputs = task.Outputs
 		}
 	}
-	outputs = withMerged(outputs, o.Step.Tasks)
+	outputs = withMerged(o.Run, outputs, o.Step.Tasks)
 	for _, task := range o.Step.Tasks {
 		task.Outputs = nil // The step holds them from here on.
 	}

@@ -2,6 +2,7 @@ package state
 
 import (
 	"maps"
+	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
@@ -26,12 +27,16 @@ func (c change) recordMerge(o proc.Ref, status *weirv1.TaskStatus) {
 	}
 }
 
-// withMerged returns the outputs of rank 0, except that those which another rank has merged take its value.
-func withMerged(outputs map[string]string, tasks []*weirv1.Task) map[string]string {
+// withMerged returns the outputs of rank 0, except that those which another rank has merged take its value. The merge may
+// also add an output.
+func withMerged(run *weirv1.Run, outputs map[string]string, tasks []*weirv1.Task) map[string]string {
+	mayAdd := rules.Rule(run.LogFormat) >= rules.Chains && len(outputs) > 0
 	outputs = maps.Clone(outputs)
 	for _, task := range tasks {
 		for name, value := range task.Outputs {
-			if _, isOutput := outputs[name]; isOutput && task.Index > 0 {
+			_, isOutput := outputs[name]
+			isAdded := mayAdd && !strings.HasPrefix(name, "${") // Such names only hold the uploads of a rank.
+			if (isOutput || isAdded) && task.Index > 0 {
 				outputs[name] = value
 			}
 		}

@@ -3,8 +3,8 @@
 package hosts
 
 import (
+	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/weir-ml/weir/internal/test/soak"
@@ -30,8 +30,8 @@ func TestPythonLoadsAShardedSaveOfTwoHosts(t *testing.T) {
 	if output, err := load.CombinedOutput(); err != nil {
 		t.Errorf("load the fetched output: %v\n%s", err, output)
 	}
-	if notes := r.step.Notes; len(notes) != 1 || !strings.HasPrefix(notes[0], "output files lacks log-1.txt of rank 1;") {
-		t.Errorf("the notes are %q, want one about the log of rank 1", notes)
+	if _, err := os.Stat(filepath.Join(load.Dir, "log-1.txt")); err != nil || len(r.step.Notes) > 0 {
+		t.Errorf("the log of rank 1: %v; the notes are %q", err, r.step.Notes)
 	}
 }
 

@@ -3,7 +3,9 @@ package rankfiles
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"slices"
 	"strconv"
@@ -28,6 +30,8 @@ type Gang struct {
 	Prefix     string
 	Rank, Size int
 	Policy     Policy
+	// Reread stores an output again, as this rank sees it now.
+	Reread func(ctx context.Context, output string) (cas.File, error)
 }
 
 // Merged is the result of a merge.
@@ -115,16 +119,68 @@ func (g Gang) merge(ctx context.Context) (Merged, error) {
 	}
 	merged := Merged{Outputs: make(map[string]cas.File)}
 	for _, name := range slices.Sorted(maps.Keys(outputs)) {
-		o := outputs[name]
-		merged.Warnings = append(merged.Warnings, o.plan.warnings(name, first[name])...)
-		if len(o.plan.added) == 0 {
-			continue
-		}
-		if merged.Outputs[name], err = o.store(ctx, g.Objects, first[name].Stored.Name); err != nil {
+		if err := g.complete(ctx, name, outputs[name], first, &merged); err != nil {
 			return Merged{}, err
 		}
 	}
 	return merged, nil
+}
+
+// complete stores an output to which all ranks have been added.
+func (g Gang) complete(ctx context.Context, name string, o *output, first Report, merged *Merged) (err error) {
+	original := first[name]
+	if g.Policy == Merge && original.IsExternal && original.Stored.Folder && len(o.plan.dropped) > 0 {
+		if err := g.reread(ctx, name, o, merged); err != nil {
+			return err
+		}
+	}
+	target := name
+	if o.file != "" && partName(o.file, 0) == "" && len(o.plan.added) > 0 { // A step that loads a model needs the one file.
+		target = name + "_ranks"
+		for first[target].Stored != nil {
+			target += "_"
+		}
+	}
+	merged.Warnings = append(merged.Warnings, o.plan.warnings(target, original)...)
+	if len(o.plan.added) == 0 {
+		return nil
+	}
+	dirName := original.Stored.Name
+	if o.file != "" {
+		dirName = target
+	}
+	merged.Outputs[target], err = o.store(ctx, g.Objects, dirName)
+	return err
+}
+
+// reread completes a directory outside the work directory, which rank 0 may have stored while other ranks were still writing
+// to it. The new copy is used if it has all files of the first one, which shows that this rank sees the same directory.
+func (g Gang) reread(ctx context.Context, name string, o *output, merged *Merged) error {
+	stored, err := g.Reread(ctx, name)
+	if errors.Is(err, fs.ErrNotExist) || (err == nil && !stored.Folder) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	entries, err := cas.Entries(ctx, g.Objects, stored)
+	if err != nil {
+		return err
+	}
+	for path := range o.entries {
+		if _, exists := entries[path]; !exists {
+			return nil
+		}
+	}
+	numDropped := len(o.plan.dropped)
+	o.plan.dropped = slices.DeleteFunc(o.plan.dropped, func(file origin) bool {
+		_, exists := entries[file.name]
+		return exists
+	})
+	if len(o.plan.dropped) < numDropped {
+		merged.Outputs[name] = stored
+	}
+	return nil
 }
 
 // output is an output during the merge.
@@ -132,6 +188,8 @@ type output struct {
 	plan     *plan
 	entries  map[string]cas.Entry // of rank 0
 	uploaded map[origin]cas.Entry // of the other ranks
+	// file is the name of an output that is a single file, which Merge treats as a directory with that file.
+	file string
 }
 
 func openOutput(ctx context.Context, objects cas.Store, policy Policy, first Part) (_ *output, err error) {
@@ -141,23 +199,33 @@ func openOutput(ctx context.Context, objects cas.Store, policy Policy, first Par
 			return nil, err
 		}
 	}
-	isDir := map[string]bool{".": first.Stored.Folder}
+	written := first.Written
+	if policy == Merge && !first.Stored.Folder && !first.IsExternal {
+		o.file = first.Stored.Name
+		o.entries = map[string]cas.Entry{o.file: cas.EntryOf(*first.Stored)}
+		written = []File{{Name: o.file, Digest: first.Stored.Digest}}
+	}
+	isDir := map[string]bool{".": first.Stored.Folder || o.file != ""}
 	for name, entry := range o.entries {
 		isDir[name] = entry.IsDir()
 	}
-	o.plan = newPlan(policy, isDir, first.Written)
+	o.plan = newPlan(policy, isDir, written)
 	return o, nil
 }
 
 func (o *output) add(ctx context.Context, objects cas.Store, rank int, part Part) (err error) {
 	var entries map[string]cas.Entry
-	if part.Stored != nil {
+	if part.Stored != nil && part.Stored.Folder {
 		if entries, err = cas.Entries(ctx, objects, *part.Stored); err != nil {
 			return err
 		}
 	}
 	for _, file := range part.Written {
 		entry, isUploaded := entries[file.Name]
+		if file.Name == "." && o.file != "" && part.Stored != nil {
+			file.Name = o.file
+			entry, isUploaded = cas.EntryOf(*part.Stored), true
+		}
 		if isUploaded {
 			o.uploaded[origin{rank, file.Name}] = entry
 		}

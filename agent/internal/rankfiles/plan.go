@@ -5,10 +5,12 @@
 package rankfiles
 
 import (
+	"cmp"
 	"fmt"
 	"iter"
 	"path"
 	"regexp"
+	"strings"
 
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/humanize"
@@ -19,8 +21,11 @@ type Policy string
 
 // Values of Policy.
 const (
-	Keep Policy = "keep"
-	Drop Policy = "drop"
+	// Merge is the default, and no value of the setting. Unlike Keep, it merges an output that is a single file, treats
+	// tables of one path as parts, and does not bring back a checkpoint that rank 0 has deleted.
+	Merge Policy = "merge"
+	Keep  Policy = "keep"
+	Drop  Policy = "drop"
 )
 
 var (
@@ -30,11 +35,26 @@ var (
 		`.+[_-](model|optim)_states\.pt|pytorch_model_fsdp(_\d+)?_rank\d+\.bin)$`)
 	// randomStateName matches the random state of a rank in a checkpoint of Trainer or Accelerate.
 	randomStateName = regexp.MustCompile(`^(rng_state_\d+\.pth|random_states_\d+\.pkl)$`)
+	// tableExtension matches the formats whose files can be the parts of one table.
+	tableExtension = regexp.MustCompile(`(?i)\.(csv|tsv|jsonl|ndjson|libsvm|svm|tfrecords?|parquet)(\.gz|\.zst)?$`)
 )
 
 // Uploads reports whether a rank other than 0 uploads the file at a slash-separated path.
 func (p Policy) Uploads(name string) bool {
-	return p == Keep || shardName.MatchString(path.Base(name)) || isRandomState(name)
+	return p.keepsAll() || isShard(name) || isRandomState(name)
+}
+
+func (p Policy) keepsAll() bool { return p == Merge || p == Keep }
+
+func isShard(name string) bool { return shardName.MatchString(path.Base(name)) }
+
+// partName returns the path of a rank's part of a table, such as scores.rank-1.csv, or "" if the file is no table.
+func partName(name string, rank int) string {
+	extension := tableExtension.FindString(name)
+	if extension == "" {
+		return ""
+	}
+	return fmt.Sprintf("%s.rank-%d%s", strings.TrimSuffix(name, extension), rank, extension)
 }
 
 func isRandomState(name string) bool { return randomStateName.MatchString(path.Base(name)) }
@@ -44,7 +64,7 @@ type Report map[string]Part
 
 // Part is what one rank has written to one output.
 type Part struct {
-	// Stored is the whole output for rank 0. For other ranks, it is the directory of the uploaded files, or nil.
+	// Stored is the whole output for rank 0. For other ranks, it has the uploaded files, or is nil.
 	Stored *cas.File `json:"stored,omitempty"`
 	// Written lists the files that the rank has created or changed.
 	Written []File `json:"written,omitempty"`
@@ -74,6 +94,9 @@ type plan struct {
 	added   map[string]origin // by path in the output
 	// dropped are the files that the output lacks, except orphans: shards in a directory that rank 0 lacks.
 	dropped, orphans []origin
+	// renamed are the files that Merge has stored under another path, and firstRenamed is the first such path.
+	renamed      []origin
+	firstRenamed string
 }
 
 // newPlan starts with the output of rank 0. It takes ownership of isDir.
@@ -92,16 +115,20 @@ func (p *plan) add(rank int, file File, isUploaded bool) {
 		return
 	}
 	aside := path.Join(fmt.Sprint("rank-", rank), file.Name)
+	part := partName(file.Name, rank)
+	// Frameworks delete old checkpoints only on rank 0.
+	isOrphan := p.policy != Keep && !p.isDir[path.Dir(file.Name)] && (isShard(file.Name) || isRandomState(file.Name))
 	switch {
 	case !isUploaded:
 		p.dropped = append(p.dropped, from)
-	case p.policy != Keep && !p.isDir[path.Dir(file.Name)]: // Frameworks delete old checkpoints only on rank 0.
-		if !isRandomState(file.Name) {
-			p.orphans = append(p.orphans, from)
-		}
-	case p.isFree(file.Name):
+	case isOrphan && isRandomState(file.Name):
+	case isOrphan && p.policy != Merge:
+		p.orphans = append(p.orphans, from)
+	case !isOrphan && p.isFree(file.Name):
 		p.place(file.Name, from, file.Digest)
-	case p.policy == Keep && p.isFree(aside):
+	case p.policy == Merge && part != "" && p.isFree(part):
+		p.place(part, from, file.Digest)
+	case p.policy.keepsAll() && p.isFree(aside):
 		p.place(aside, from, file.Digest)
 	default:
 		p.dropped = append(p.dropped, from)
@@ -122,6 +149,10 @@ func (p *plan) isFree(name string) bool {
 }
 
 func (p *plan) place(name string, from origin, digest string) {
+	if p.policy == Merge && name != from.name {
+		p.renamed = append(p.renamed, from)
+		p.firstRenamed = cmp.Or(p.firstRenamed, name)
+	}
 	p.added[name] = from
 	p.digests[name] = digest
 	p.isDir[name] = false
@@ -141,12 +172,17 @@ func parents(name string) iter.Seq[string] {
 	}
 }
 
-// warnings describes the files that an output lacks. first is the part of rank 0.
+// warnings describes the files that an output lacks or has under another path. first is the part of rank 0.
 func (p *plan) warnings(output string, first Part) (warnings []string) {
 	if p.policy == Drop {
 		return nil
 	}
 	const keep = "set 'rank_files: keep' to keep such files, or 'rank_files: drop' to drop them silently"
+	if len(p.renamed) > 0 { // Only the script's author knows whether they are parts or copies.
+		warnings = append(warnings, fmt.Sprintf("output %s has %s under another path, such as %s, because rank 0 has other content or no such checkpoint; "+
+			"give each rank's file its own name, or set 'rank_files: drop' if they are only copies",
+			output, describe(p.renamed), humanize.Truncate(p.firstRenamed, maxNameBytes)))
+	}
 	if len(p.orphans) > 0 {
 		warnings = append(warnings, fmt.Sprintf("output %s lacks %s, because rank 0 has deleted or renamed that checkpoint; %s",
 			output, describe(p.orphans), keep))
@@ -160,15 +196,17 @@ func (p *plan) warnings(output string, first Part) (warnings []string) {
 		fix = "only outputs in the work directory are merged, so use a relative path"
 	case !first.Stored.Folder:
 		fix = "write it on rank 0 only, or output its directory and set 'rank_files: keep'"
-	case p.policy == Keep:
+	case p.policy.keepsAll():
 		fix = "write readable, regular files with distinct names"
 	}
 	return append(warnings, fmt.Sprintf("output %s lacks %s; %s", output, describe(p.dropped), fix))
 }
 
+const maxNameBytes = 200
+
 // describe names the first few files, and counts the others.
 func describe(files []origin) string {
-	const maxListed, maxNameBytes = 3, 200
+	const maxListed = 3
 	var names []string
 	for _, file := range files[:min(len(files), maxListed)] {
 		name := humanize.Truncate(file.name, maxNameBytes)

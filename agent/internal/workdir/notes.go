@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -18,33 +17,19 @@ const maxListedFiles = 3
 // deletionNotes returns the output "notes", a JSON list of strings, with added warnings about files that are deleted with
 // the work directory. The warnings cover the files that an output refers to or, if the step declares no files, all files
 // that the command wrote. It returns nil if there is nothing to add.
-func (w *Dir) deletionNotes(values map[string]string) json.RawMessage {
+func (w *Dir) deletionNotes(values map[string]string, hasFiles bool) json.RawMessage {
 	var notes []string
 	if values["notes"] != "" && json.Unmarshal([]byte(values["notes"]), &notes) != nil {
 		return nil // the command uses this output for something else
 	}
 	numNotes := len(notes)
 	for _, name := range slices.Sorted(maps.Keys(values)) {
-		var path string
-		if w.Cwd == "" || json.Unmarshal([]byte(values[name]), &path) != nil || path == "" || w.files[name] != "" {
-			continue
-		}
-		relative := path
-		if filepath.IsAbs(path) {
-			var err error
-			if relative, err = filepath.Rel(w.Cwd, path); err != nil {
-				continue
-			}
-		}
-		if !filepath.IsLocal(relative) || relative == "." {
-			continue
-		}
-		if _, err := os.Lstat(filepath.Join(w.Cwd, relative)); err == nil {
+		if path, relative, info := w.referencedFile(values[name]); info != nil && w.files[name] == "" {
 			notes = append(notes, fmt.Sprintf("output %s refers to %s, which was deleted with the command's work directory; "+
 				"to pass the file to later steps, add 'files: {%s: %s}' to the step", name, path, name, relative))
 		}
 	}
-	if written := w.writtenFiles(); len(notes) == numNotes && len(w.files) == 0 && len(written) > 0 {
+	if written := w.writtenFiles(); len(notes) == numNotes && !hasFiles && len(written) > 0 {
 		names := strings.Join(written[:min(len(written), maxListedFiles)], ", ")
 		if omitted := len(written) - maxListedFiles; omitted > 0 {
 			names += fmt.Sprintf(" and %d more", omitted)

@@ -15,6 +15,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob/cas"
@@ -135,27 +136,28 @@ func (m *Manager) Collect(ctx context.Context, spec *weirv1.TaskSpec, w *Dir) (m
 		return nil, err
 	}
 	w.noteChangedInput()
-	if notes := w.deletionNotes(values); notes != nil {
+	files := make(map[string]string)
+	if edition.Edition(spec.GetEdition()).Has(edition.KeptOutputs) {
+		files = w.namedFiles(values)
+	}
+	for name := range files {
+		delete(values, name)
+	}
+	maps.Copy(files, w.files)
+	if notes := w.deletionNotes(values, len(files) > 0); notes != nil {
 		if values == nil {
 			values = make(map[string]string)
 		}
 		values["notes"] = string(notes)
 	}
-	objects := cas.New(scope.ForTask(m.Store, spec)).ReadingAs(w.User.Do)
-	if edition.Edition(spec.GetEdition()).Has(edition.FollowedLinks) {
-		objects = objects.FollowingLinks()
-	}
-	for _, name := range slices.Sorted(maps.Keys(w.files)) {
-		var path string // it may be in the run's private /tmp
-		if err := w.User.Do(func() (err error) { path, err = w.resolveOutput(w.files[name]); return err }); err != nil {
-			return nil, err
-		}
-		file, err := objects.PutFile(ctx, path)
+	objects := m.outputStore(spec, w)
+	for _, name := range slices.Sorted(maps.Keys(files)) {
+		file, err := w.putOutput(ctx, objects, files[name])
 		if errors.Is(err, fs.ErrNotExist) {
-			return nil, fmt.Errorf("exited successfully, but did not create %s for the output %s", w.files[name], name)
+			return nil, fmt.Errorf("exited successfully, but did not create %s for the output %s", files[name], name)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("store %s: %w", w.files[name], err)
+			return nil, err
 		}
 		encoded, err := json.Marshal(file)
 		if err != nil {
@@ -174,6 +176,64 @@ func (m *Manager) Collect(ctx context.Context, spec *weirv1.TaskSpec, w *Dir) (m
 		return nil, err
 	}
 	return values, nil
+}
+
+// outputStore returns the store for the outputs of a task.
+func (m *Manager) outputStore(spec *weirv1.TaskSpec, w *Dir) cas.Store {
+	objects := cas.New(scope.ForTask(m.Store, spec)).ReadingAs(w.User.Do)
+	if edition.Edition(spec.GetEdition()).Has(edition.FollowedLinks) {
+		return objects.FollowingLinks()
+	}
+	return objects
+}
+
+// putOutput stores the file or directory at the path or pattern of an output.
+func (w *Dir) putOutput(ctx context.Context, objects cas.Store, pattern string) (cas.File, error) {
+	var path string // it may be in the run's private /tmp
+	if err := w.User.Do(func() (err error) { path, err = w.resolveOutput(pattern); return err }); err != nil {
+		return cas.File{}, err
+	}
+	file, err := objects.PutFile(ctx, path)
+	if err != nil {
+		return cas.File{}, fmt.Errorf("store %s: %w", pattern, err)
+	}
+	return file, nil
+}
+
+// namedFiles returns the output values that are paths of files which only the work directory has. A relative path counts only
+// if it is a file that the command has written and no output stores, because a plain word may be the name of a directory too.
+func (w *Dir) namedFiles(values map[string]string) map[string]string {
+	files := make(map[string]string)
+	for name, value := range values {
+		path, relative, info := w.referencedFile(value)
+		if info == nil {
+			continue
+		}
+		isStored := slices.ContainsFunc(slices.Collect(maps.Values(w.files)), func(output string) bool {
+			output = filepath.Clean(output)
+			return output == "." || strings.HasPrefix(relative+"/", output+"/")
+		})
+		if filepath.IsAbs(path) || (!isStored && info.Mode().IsRegular() && filepath.Ext(path) != "" && w.isWritten(relative, info)) {
+			files[name] = path
+		}
+	}
+	return files
+}
+
+// referencedFile returns the path in an output value, as written and relative to the work directory. info is nil unless the value
+// is the path of something below that directory.
+func (w *Dir) referencedFile(value string) (path, relative string, info fs.FileInfo) {
+	if w.Cwd == "" || json.Unmarshal([]byte(value), &path) != nil {
+		return "", "", nil
+	}
+	relative = filepath.Clean(path)
+	if filepath.IsAbs(path) {
+		relative, _ = filepath.Rel(w.Cwd, path) // Both paths are absolute.
+	}
+	if filepath.IsLocal(relative) && relative != "." {
+		info, _ = os.Lstat(filepath.Join(w.Cwd, relative)) // Most values are no paths.
+	}
+	return path, relative, info
 }
 
 // resolveOutput returns the path of a file output. A pattern such as table.*, which lets the command choose the format,

@@ -18,6 +18,7 @@ import (
 	"github.com/weir-ml/weir/agent/internal/taskspec"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/security/scope"
 )
 
@@ -41,6 +42,12 @@ func (m *Manager) CollectRank(ctx context.Context, spec *weirv1.TaskSpec, w *Dir
 		Objects: cas.New(scope.ForTask(m.Store, spec)),
 		Store:   m.Store, Prefix: "checkpoints/" + taskspec.RoundID(spec.GetTaskId()) + ".outputs/",
 		Rank: int(place.Rank), Size: int(place.Size), Policy: w.rankFiles,
+		Reread: func(ctx context.Context, output string) (cas.File, error) {
+			return w.putOutput(ctx, m.outputStore(spec, w), w.files[output])
+		},
+	}
+	if gang.Policy == "" && edition.Edition(spec.GetEdition()).Has(edition.KeptOutputs) {
+		gang.Policy = rankfiles.Merge
 	}
 	report := make(rankfiles.Report)
 	files := make(map[string]cas.File)
@@ -89,12 +96,19 @@ func (w *Dir) partOf(ctx context.Context, gang rankfiles.Gang, output, value str
 	}
 	var names []string
 	for _, file := range part.Written {
-		if file.Name != "." && file.Digest != "" && gang.Policy.Uploads(file.Name) {
+		isEligible := file.Name != "." && file.Digest != ""
+		if gang.Policy == rankfiles.Merge { // It keeps links too, and an unreadable file is an error, as on rank 0.
+			isEligible = !part.IsExternal
+		}
+		if isEligible && gang.Policy.Uploads(file.Name) {
 			names = append(names, file.Name)
 		}
 	}
 	if len(names) == 0 {
 		return part, nil
+	}
+	if names[0] == "." {
+		names = nil
 	}
 	stored, err := cas.PutSelection(ctx, gang.Objects.ReadingAs(w.User.Do), root, names)
 	part.Stored = &stored

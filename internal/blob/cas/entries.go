@@ -19,6 +19,15 @@ type Entry struct {
 	offset  int64  // of the content
 }
 
+// EntryOf returns the entry that places a stored file in a directory.
+func EntryOf(file File) Entry {
+	header := &tar.Header{Typeflag: tar.TypeReg, Size: file.Bytes, Mode: 0o644}
+	if file.Executable {
+		header.Mode = 0o755
+	}
+	return Entry{header: header, archive: file.Digest}
+}
+
 // IsDir reports whether the entry is a subdirectory.
 func (e Entry) IsDir() bool { return e.header.Typeflag == tar.TypeDir }
 

@@ -1,0 +1,5 @@
+package edition
+
+// KeptOutputs is a rule of edition 9. An output keeps the files of all ranks by default, and an output value that names a
+// file in the work directory stores that file. Earlier editions delete such files, with a warning.
+const KeptOutputs Edition = 9
