@@ -39,6 +39,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/host/ownfiles"
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/serve/feedback"
@@ -357,6 +358,9 @@ func openDirectory(path string) (directory string, remove func(), err error) {
 	}
 	process.KillStrays(path)
 	if err := workdir.Clear(path); err != nil {
+		return "", nil, err
+	}
+	if err := ownfiles.Mark(path); err != nil {
 		return "", nil, err
 	}
 	return path, workdir.KeepFromCleaners(path), nil

@@ -45,6 +45,8 @@ type Submission struct {
 	locks []pythonLock
 	// warnings were collected while resolving input files.
 	warnings []string
+	// partial lists the input directories that commands can only read in place.
+	partial []partialInput
 }
 
 // Prepare reads a workflow from a YAML or Python file, binds parameters (name=value) to its inputs, and validates
@@ -110,6 +112,9 @@ func prepare(ctx context.Context, path string, overrides Overrides, operator boo
 // prepareText is like prepare for a workflow that is already in memory. path need not exist; it is used in messages and
 // to resolve relative paths.
 func prepareText(ctx context.Context, path, text string, overrides Overrides, operator bool) (*Submission, error) {
+	if err := workflow.CheckCredentials(path, text, workflow.Options{}); err != nil { // Other errors quote the text.
+		return nil, err
+	}
 	declared, err := workflow.ParseInputs(path, text)
 	if err != nil {
 		return nil, err
@@ -159,6 +164,9 @@ func prepareText(ctx context.Context, path, text string, overrides Overrides, op
 		return readSpec(filepath.Join(filepath.Dir(path), filepath.FromSlash(name)))
 	})
 	options := workflow.Options{Inputs: values, Workflows: request.Workflows, Operator: operator}
+	if err := workflow.CheckCredentials(path, text, options); err != nil {
+		return nil, err
+	}
 	w, err := workflow.Compile(path, text, options)
 	if err != nil {
 		return nil, err
@@ -212,7 +220,7 @@ func prepareText(ctx context.Context, path, text string, overrides Overrides, op
 	}
 	found.warnings = slices.Concat(found.warnings, revertedInputWarnings(w, given, baseRun), droppedFlagWarnings(w, baseRun))
 	request.Fresh = found.hasUnreadable // Without digests, a cached step could not notice that the objects have changed.
-	return &Submission{Workflow: w, Request: request, code: code, locks: locks, warnings: found.warnings}, nil
+	return &Submission{Workflow: w, Request: request, code: code, locks: locks, warnings: found.warnings, partial: found.partial}, nil
 }
 
 // Inputs is InputsWithWarnings without the warnings.
@@ -292,6 +300,9 @@ func typedValues(declared []workflow.Input, parameters []string) (map[string]str
 		name, text, ok := strings.Cut(parameter, "=")
 		if !ok {
 			return nil, fmt.Errorf("-p %s: expected name=value", parameter)
+		}
+		if err := workflow.CheckCredentials("", "", workflow.Options{Inputs: map[string]string{name: text}}); err != nil { // Other errors quote the value.
+			return nil, err
 		}
 		i := slices.IndexFunc(declared, func(in workflow.Input) bool { return in.Name == name })
 		if i < 0 {
@@ -400,6 +411,9 @@ func listFiles(ctx context.Context, dir, name string, check func(name string, pa
 			err = fmt.Errorf("%s: %w", full, err)
 		}
 		return full, nil, listing, err
+	}
+	if listing.Paths, err = checkData(full, listing.Paths); err != nil {
+		return "", nil, listing, err
 	}
 	if len(listing.Paths) == 0 && isOtherURL {
 		return "", nil, listing, fmt.Errorf("%s: no such file; the URL of a bucket starts with s3://, gs:// or azblob://", given)
@@ -539,16 +553,6 @@ func (s *Submission) Warnings() []string {
 	}
 	for _, f := range s.code {
 		warnings = append(warnings, f.warnings...)
-		if len(f.droppedFiles) > 0 {
-			const maxShown = 3
-			names := strings.Join(f.droppedFiles[:min(len(f.droppedFiles), maxShown)], ", ")
-			if omitted := len(f.droppedFiles) - maxShown; omitted > 0 {
-				names += fmt.Sprintf(" and %d more", omitted)
-			}
-			warnings = append(warnings, fmt.Sprintf("%s not uploaded for commands: the workflow's directory exceeds %d MiB; "+
-				"declare large files as inputs of type 'file', upload another directory with 'code: src', or upload nothing with 'code: none'",
-				names, maxCodeBytes>>20))
-		}
 	}
 	return warnings
 }
@@ -560,7 +564,10 @@ type Progress func(stored, total int64)
 // If it fails, a second call resumes the upload.
 func (s *Submission) Store(ctx context.Context, control weirv1.ControlClient, progress Progress) error {
 	u := newUploader(control, progress)
-	err := u.storeInputs(ctx, s.Request.Files)
+	err := checkInPlace(ctx, control, s.partial)
+	if err == nil {
+		err = u.storeInputs(ctx, s.Request.Files)
+	}
 	if err == nil {
 		err = u.storeCode(ctx, s)
 	}

@@ -3,9 +3,11 @@ package client
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"os/exec"
 	"path"
@@ -31,10 +33,8 @@ type codeDir struct {
 	name  string // the value of the "code" setting; empty for the workflow's directory
 	path  string
 	files []string // relative to path
-	// droppedFiles lists the files that were dropped to fit the default directory into maxCodeBytes.
-	droppedFiles []string
 	// followedLinks lists the symbolic links in files whose targets are uploaded in their place. warnings describes the
-	// links that are not followed.
+	// links that are not followed, and the credential files.
 	followedLinks, warnings []string
 	// linked lists the paths at which commands get inputs instead of code; see Overrides.NotCode.
 	linked []string
@@ -64,7 +64,7 @@ func findCode(ctx context.Context, base string, request *weirv1.SubmitRunRequest
 	}
 	var found []codeDir
 	for _, name := range names {
-		f, err := readCodeDir(ctx, name, filepath.Join(base, filepath.FromSlash(name)), excluded, request.GetFiles(), linked...)
+		f, err := readCodeDir(ctx, name, filepath.Join(base, filepath.FromSlash(name)), excluded, inputsOf(request), linked...)
 		if err != nil {
 			return nil, fmt.Errorf("code: %w", err)
 		}
@@ -81,7 +81,33 @@ func isOtherYAML(path string) bool {
 	return filepath.Ext(path) == ".yaml" && err == nil && !strings.Contains(text, workflow.APIVersion)
 }
 
-func readCodeDir(ctx context.Context, name, path string, excluded []string, inputs []*weirv1.InputFile, linked ...string) (codeDir, error) {
+// localInputs are the file inputs of a run. Commands receive their paths, so the code can do without them.
+type localInputs struct {
+	// paths are the values of the inputs: files, directories and globs.
+	paths []string
+	files []*weirv1.InputFile
+}
+
+func inputsOf(request *weirv1.SubmitRunRequest) localInputs {
+	inputs := localInputs{files: request.GetFiles()}
+	for _, value := range request.GetInputs() {
+		var path string
+		if json.Unmarshal([]byte(value), &path) == nil && filepath.IsAbs(path) {
+			inputs.paths = append(inputs.paths, path)
+		}
+	}
+	slices.Sort(inputs.paths)
+	return inputs
+}
+
+// isLargeFile reports whether an input names this file, and it is large. The files of a directory or a glob do not count,
+// because a script that lists them would not notice that the large ones are missing.
+func (inputs localInputs) isLargeFile(path string) bool {
+	return slices.Contains(inputs.paths, path) &&
+		slices.ContainsFunc(inputs.files, func(in *weirv1.InputFile) bool { return in.GetBytes() > largeInput && in.GetPath() == path })
+}
+
+func readCodeDir(ctx context.Context, name, path string, excluded []string, inputs localInputs, linked ...string) (codeDir, error) {
 	f := codeDir{name: name, linked: linked}
 	var err error
 	if f.path, err = filepath.Abs(path); err != nil {
@@ -97,7 +123,9 @@ func readCodeDir(ctx context.Context, name, path string, excluded []string, inpu
 	}
 	f.files = slices.DeleteFunc(f.files, f.isLinked)
 	f.followLinks()
-	f.files = withoutClusters(f.files)
+	if err := f.omitPrivate(); err != nil {
+		return f, err
+	}
 	for i := range excluded {
 		if excluded[i], err = filepath.Abs(excluded[i]); err != nil {
 			return f, err
@@ -111,35 +139,16 @@ func readCodeDir(ctx context.Context, name, path string, excluded []string, inpu
 			f.omit(file, code.Workflow)
 			return true
 		}
-		isInput := slices.ContainsFunc(inputs, func(in *weirv1.InputFile) bool {
-			return in.GetBytes() > largeInput && in.GetPath() == filepath.Join(f.path, file)
-		})
+		isInput := inputs.isLargeFile(filepath.Join(f.path, file))
 		if isInput {
 			f.omit(file, code.Input)
 		}
 		return isInput
 	})
-	return f, f.limitSize(path)
-}
-
-// ClusterFile and LockFile together identify the data directory of a development cluster.
-const (
-	ClusterFile = "cluster.json"
-	LockFile    = "lock"
-)
-
-// withoutClusters removes the data directories of 'weir dev' from names. They contain the cluster secret and all
-// previously submitted code.
-func withoutClusters(names []string) []string {
-	var clusters []string
-	for _, name := range names {
-		if dir, ok := strings.CutSuffix(name, "/"+ClusterFile); ok && slices.Contains(names, dir+"/"+LockFile) {
-			clusters = append(clusters, dir+"/")
-		}
+	if total, _ := f.measure(); total > maxCodeBytes {
+		f.omitReplaceable(inputs)
 	}
-	return slices.DeleteFunc(names, func(name string) bool {
-		return slices.ContainsFunc(clusters, func(dir string) bool { return strings.HasPrefix(name+"/", dir) })
-	})
+	return f, f.checkSize()
 }
 
 // isCompiled reports whether file is Python bytecode. Including it would invalidate the step cache whenever the code is
@@ -148,47 +157,67 @@ func isCompiled(file string) bool {
 	return slices.Contains(strings.Split(filepath.ToSlash(file), "/"), "__pycache__")
 }
 
-// limitSize enforces maxCodeBytes. An explicitly chosen directory that is too large is an error. The default, the
-// workflow's own directory, often holds data too, so its largest files are dropped instead.
-func (d *codeDir) limitSize(path string) error {
-	type file struct {
-		name  string
-		bytes int64
+// omitReplaceable removes what commands get in another way: inputs, and virtual environments. Each goes as a whole.
+func (d *codeDir) omitReplaceable(inputs localInputs) {
+	for _, input := range inputs.paths {
+		if name, err := filepath.Rel(d.path, input); err == nil && name != "." && filepath.IsLocal(name) {
+			d.omitTree(name, code.Input)
+		}
 	}
-	var all []file
-	total := int64(0)
+	for _, name := range slices.Clone(d.files) {
+		if path.Base(name) == "pyvenv.cfg" && path.Dir(name) != "." {
+			d.omitTree(path.Dir(name), code.TooLarge)
+		}
+	}
+}
+
+// omitTree removes the files at or below a path or a glob.
+func (d *codeDir) omitTree(pattern, reason string) {
+	numFiles := len(d.files)
+	d.files = slices.DeleteFunc(d.files, func(name string) bool {
+		for ; name != "."; name = path.Dir(name) {
+			if matches, _ := path.Match(pattern, name); matches || name == pattern { // A malformed pattern is a plain name.
+				return true
+			}
+		}
+		return false
+	})
+	if len(d.files) < numFiles {
+		d.omit(pattern, reason)
+	}
+}
+
+// measure returns the size of the code, and that of each of its top-level files and directories.
+func (d *codeDir) measure() (total int64, byEntry map[string]int64) {
+	byEntry = make(map[string]int64)
 	for _, name := range d.files {
 		stat := os.Lstat
 		if slices.Contains(d.followedLinks, name) {
 			stat = os.Stat
 		}
 		if info, err := stat(filepath.Join(d.path, name)); err == nil && info.Mode().IsRegular() {
-			all = append(all, file{name, info.Size()})
+			entry, _, _ := strings.Cut(name, "/")
+			byEntry[entry] += info.Size()
 			total += info.Size()
 		}
 	}
+	return total, byEntry
+}
+
+// checkSize enforces maxCodeBytes. Leaving out the largest files instead would let a script succeed on a part of its data.
+func (d *codeDir) checkSize() error {
+	total, sizes := d.measure()
 	if total <= maxCodeBytes {
 		return nil
 	}
-	slices.SortStableFunc(all, func(a, b file) int { return cmp.Compare(b.bytes, a.bytes) })
-	if d.name == "" {
-		for _, file := range all {
-			if total <= maxCodeBytes {
-				break
-			}
-			total -= file.bytes
-			d.droppedFiles = append(d.droppedFiles, file.name)
-		}
-		d.files = slices.DeleteFunc(d.files, func(name string) bool { return slices.Contains(d.droppedFiles, name) })
-		return nil
-	}
+	entries := slices.SortedFunc(maps.Keys(sizes), func(a, b string) int { return cmp.Or(cmp.Compare(sizes[b], sizes[a]), cmp.Compare(a, b)) })
 	var largest []string
-	for _, file := range all[:min(len(all), 3)] {
-		largest = append(largest, fmt.Sprintf("%s (%d MiB)", file.name, file.bytes>>20))
+	for _, entry := range entries[:min(len(entries), 3)] {
+		largest = append(largest, fmt.Sprintf("%s (%d MiB)", entry, sizes[entry]>>20))
 	}
-	return fmt.Errorf("code directory %s: %d MiB exceeds the limit of %d MiB (largest files: %s); add unneeded files to .gitignore, "+
-		"select a subdirectory with 'code: src', upload nothing with 'code: none', or declare large files as inputs of type 'file'",
-		path, total>>20, maxCodeBytes>>20, strings.Join(largest, ", "))
+	return fmt.Errorf("directory %s: %d MiB exceeds the limit of %d MiB (largest: %s); pass data with --data (in a workflow, as an input of type 'file'), "+
+		"move unneeded files or let Git ignore them, select a subdirectory with 'code: src', or upload nothing with 'code: none'",
+		d.path, total>>20, maxCodeBytes>>20, strings.Join(largest, ", "))
 }
 
 // listCode returns the files under path that git tracks or does not ignore. Outside a git repository, it returns all
@@ -258,7 +287,7 @@ func (d *codeDir) followLinks() {
 	budget := int64(maxCodeBytes)
 	for _, name := range d.files {
 		if info, err := os.Lstat(filepath.Join(d.path, name)); err == nil && info.Mode().IsRegular() && info.Size() <= largeInput {
-			budget -= info.Size() // Larger files are the first that limitSize drops.
+			budget -= info.Size() // Larger files may be inputs, which are left out later.
 		}
 	}
 	isHidden := func(base string) bool { return strings.HasPrefix(base, ".") || isCompiled(base) }

@@ -37,7 +37,7 @@ func writeTree(t *testing.T, root string, files map[string]string) {
 // uploadedCopy returns a copy of a code directory as a node receives it, and the warnings.
 func uploadedCopy(t *testing.T, path string) (string, []string) {
 	t.Helper()
-	f, err := readCodeDir(t.Context(), "", path, nil, nil)
+	f, err := readCodeDir(t.Context(), "", path, nil, localInputs{})
 	var packed bytes.Buffer
 	copied := t.TempDir()
 	if err := errors.Join(err, cas.ArchiveRemaining(&packed, f.path, f.files, f.followedLinks...), cas.Unpack(&packed, copied)); err != nil {

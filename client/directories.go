@@ -13,6 +13,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader/source"
+	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/humanize"
@@ -51,34 +52,85 @@ func (r *inputReport) completeDirectories(ctx context.Context, w *workflow.Workf
 		if !isForCommand {
 			continue
 		}
-		hidden, err := addRemainingFiles(ctx, name, request)
+		table := source.Select(name, request.Files)
+		err := addRemainingFiles(ctx, name, request)
+		_, isPrivate := errors.AsType[privateError](err)
 		switch {
-		case err != nil && (listed.err != nil || ctx.Err() != nil):
+		case err != nil && (listed.err != nil || isPrivate || ctx.Err() != nil):
 			return fmt.Errorf("input %s: %w", input, err)
 		case err != nil:
 			r.hasUnreadable = true
-			r.warnings = append(r.warnings, fmt.Sprintf("%s: only its table is recorded (%v), so commands may not get its other files, "+
-				"and the run reuses no results; pass a smaller, readable directory, or a dataset from 'weir data add --whole'", name, err))
-		case len(hidden) > 0:
-			r.hasUnreadable = true
-			r.warnings = append(r.warnings, fmt.Sprintf("%s: hidden files are not recorded or uploaded (%s), so commands may not get them, "+
-				"and the run reuses no results; rename or remove them, or pass an archive", name, someOf(name, hidden)))
+			r.partial = append(r.partial, partialInput{name: name, table: table, cause: err})
+			r.warnings = append(r.warnings, fmt.Sprintf("%s: only its table is recorded (%v), so every node must have the directory, "+
+				"and the run reuses no results; %s", name, err, partialAdvice))
 		}
 	}
 	return nil
+}
+
+const partialAdvice = "pass a smaller, readable directory, or a dataset from 'weir data add --whole'"
+
+// partialInput is a directory that a command reads, and of which only the table is recorded.
+type partialInput struct {
+	name  string
+	table []*weirv1.InputFile
+	cause error
+}
+
+// checkInPlace refuses a partial input that a node lacks. A command on that node would get only the table.
+func checkInPlace(ctx context.Context, control weirv1.ControlClient, inputs []partialInput) error {
+	for _, input := range inputs {
+		if bucket.IsURL(input.name) {
+			continue // Commands read it themselves.
+		}
+		located, err := control.LocateFiles(ctx, &weirv1.LocateFilesRequest{Files: input.table})
+		if err != nil {
+			return err
+		}
+		if len(located.GetAbsent()) > 0 {
+			return fmt.Errorf("%s: a node lacks this directory, and it cannot be uploaded whole: %w; %s", input.name, input.cause, partialAdvice)
+		}
+	}
+	return nil
+}
+
+// listWhole lists the files of a directory or a glob as a command reads them, including hidden ones such as the .metadata of a
+// sharded checkpoint.
+func listWhole(ctx context.Context, name string) ([]string, error) {
+	paths, hidden, err := source.ListWhole(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	for len(hidden) > 0 {
+		entry := hidden[0]
+		hidden = hidden[1:]
+		if !isDirectory(entry) {
+			if !bucket.IsURL(entry) { // It may be a prefix, and nothing is uploaded from a bucket.
+				paths = append(paths, entry)
+			}
+			continue
+		}
+		visible, more, err := source.ListWhole(ctx, entry)
+		if err != nil {
+			return nil, err
+		}
+		paths = append(paths, visible...)
+		hidden = append(hidden, more...)
+	}
+	return checkData(name, paths)
 }
 
 func readsTable(w *workflow.Workflow, name string) bool {
 	return w != nil && slices.ContainsFunc(w.Steps(), func(step *weirv1.Step) bool { return slices.Contains(tablesOf(step), name) })
 }
 
-// addRemainingFiles adds all visible files below name that a request lacks, or none of them. It returns the hidden ones.
-func addRemainingFiles(ctx context.Context, name string, request *weirv1.SubmitRunRequest) (hidden []string, err error) {
+// addRemainingFiles adds all files below name that a request lacks, or none of them.
+func addRemainingFiles(ctx context.Context, name string, request *weirv1.SubmitRunRequest) error {
 	const entryBytes = 100                               // the maximum size of an InputFile, excluding its path
 	const maxListBytes = control.MaxMessageBytes * 3 / 4 // The request also has the workflows.
-	paths, hidden, err := source.ListWhole(ctx, name)
+	paths, err := listWhole(ctx, name)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	size := 0
 	isRecorded := make(map[string]bool, len(request.Files))
@@ -90,15 +142,15 @@ func addRemainingFiles(ctx context.Context, name string, request *weirv1.SubmitR
 	for _, path := range paths {
 		size += len(path) + entryBytes
 		if size > maxListBytes {
-			return nil, fmt.Errorf("%d more files are too many for one request", len(paths))
+			return fmt.Errorf("%d more files are too many for one request", len(paths))
 		}
 		if _, err := regularSize(path); errors.Is(err, errNotRegular) { // Reading it could block.
-			return nil, err
+			return err
 		}
 	}
 	files, err := hashFiles(ctx, paths, nil)
 	request.Files = append(request.Files, files...)
-	return hidden, err
+	return err
 }
 
 var errNotRegular = errors.New("not a regular file")
@@ -139,7 +191,7 @@ func someOf(dir string, paths []string) string {
 }
 
 // StoreDirectory uploads all files of a directory as one dataset version, which commands receive as that directory. It
-// follows symbolic links. Hidden files are left out, with a warning.
+// follows symbolic links. It refuses a directory that contains a credential file or a data directory of Weir.
 func StoreDirectory(ctx context.Context, control weirv1.ControlClient, dir string, progress Progress) (_ *weirv1.NamedVersion, warnings []string, err error) {
 	if !isDirectory(dir) {
 		return nil, nil, fmt.Errorf("%s: not a directory on this machine; specify the directory to store", dir)
@@ -147,15 +199,12 @@ func StoreDirectory(ctx context.Context, control weirv1.ControlClient, dir strin
 	if dir, err = filepath.Abs(dir); err != nil {
 		return nil, nil, err
 	}
-	paths, hidden, err := source.ListWhole(ctx, dir)
+	paths, err := listWhole(ctx, dir)
 	if err != nil {
 		return nil, nil, err
 	}
 	if len(paths) == 0 {
-		return nil, nil, fmt.Errorf("%s: the directory is empty, or has only hidden files; specify another one", dir)
-	}
-	if len(hidden) > 0 {
-		warnings = append(warnings, fmt.Sprintf("%s: hidden files are not uploaded (%s); if commands need them, add an archive", dir, someOf(dir, hidden)))
+		return nil, nil, fmt.Errorf("%s: the directory is empty; specify another one", dir)
 	}
 	u := newUploader(control, progress)
 	members := make([]string, len(paths))

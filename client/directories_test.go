@@ -28,7 +28,9 @@ func TestOnlyCommandsRecordWholeDirectories(t *testing.T) {
 		"registered workflow": {step: `{operator: inner@1, with: {data: "${inputs.data}"}}`, file: "labels.json", numFiles: 2},
 		"invalid as a table":  {step: command, file: "_delta_log/00000000000000000000.json", numFiles: 2},
 		"file of a tool":      {step: command, file: ".DS_Store", numFiles: 1},
-		"hidden file":         {step: command, file: "model/.metadata", numFiles: 1, isFresh: true, warning: "not recorded or uploaded (model/.metadata)"},
+		"hidden file":         {step: command, file: "model/.metadata", numFiles: 2},
+		"hidden directory":    {step: command, file: ".zarr/.group/.zarray", numFiles: 2},
+		"hidden credentials":  {step: command, file: ".env", numFiles: 1},
 		"unreadable file":     {step: command, file: "labels.json", brokenLink: "a.png", numFiles: 1, isFresh: true, warning: "only its table is recorded"},
 	} {
 		t.Run(name, func(t *testing.T) {

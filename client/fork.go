@@ -17,7 +17,8 @@ import (
 // the workflow file. The submission has no Workflow, and Store sets only the Code of its request.
 func PrepareCode(ctx context.Context, dir string, run *weirv1.Run) (*Submission, error) {
 	original := &weirv1.SubmitRunRequest{
-		SpecName: filepath.Join(dir, workflowFile(run)), Spec: run.GetSpec(), Workflows: run.GetWorkflows(), Files: run.GetFiles(),
+		SpecName: filepath.Join(dir, workflowFile(run)), Spec: run.GetSpec(), Workflows: run.GetWorkflows(),
+		Inputs: run.GetInputs(), Files: run.GetFiles(),
 	}
 	dirs, err := findCode(ctx, dir, original, run.GetSteps(), linkedPaths(run)...)
 	if err != nil {

@@ -48,7 +48,7 @@ func (s *Submission) StoreOperator(ctx context.Context, control weirv1.ControlCl
 		var data *weirv1.NamedVersion
 		var err error
 		if isDirectory(path) && s.Workflow.CommandReads(input, value) {
-			data, _, err = StoreDirectory(ctx, control, path, progress) // The submission has warned of hidden files.
+			data, _, err = StoreDirectory(ctx, control, path, progress)
 		} else {
 			data, err = StoreData(ctx, control, []string{path}, progress)
 		}

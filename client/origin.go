@@ -22,9 +22,6 @@ func (d *codeDir) omit(name, reason string) {
 
 // describeOrigin returns the Git commit of the directory, and what its upload leaves out.
 func (d *codeDir) describeOrigin(ctx context.Context) *weirv1.CodeOrigin {
-	for _, name := range d.droppedFiles {
-		d.omit(name, code.TooLarge)
-	}
 	origin := &weirv1.CodeOrigin{Project: d.project(ctx)}
 	if root, isRepository := d.git(ctx, "rev-parse", "--show-cdup"); isRepository {
 		d.omitIgnored(ctx)

@@ -88,7 +88,7 @@ func (w *pythonWorkflow) mapError(err error) error {
 		}
 		pos := w.Lines[problem.Line-1]
 		stderr[i] = workflow.Problem{File: displayPath(pos.File), Line: pos.Line, Column: 1, Message: problem.Message}
-		if content, err := os.ReadFile(pos.File); err == nil {
+		if content, err := os.ReadFile(pos.File); err == nil && problem.Excerpt != "" { // A line with a credential has none.
 			if lines := strings.Split(string(content), "\n"); pos.Line <= len(lines) {
 				stderr[i].Excerpt = fmt.Sprintf("  %d | %s", pos.Line, strings.TrimSpace(lines[pos.Line-1]))
 			}

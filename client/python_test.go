@@ -27,7 +27,7 @@ func TestPythonFilesAreWorkflows(t *testing.T) {
 	}
 	for name, want := range map[string]string{
 		"sum.py:sums":  `[python3, -m, weir, "sum.py:add", --a, "${steps.add.value}"]`,
-		"my-script.py": `[python3, -m, weir, my-script.py]`,
+		"my-script.py": `[python3, -m, weir, my-script.py], files: {files: .}`,
 		"sum.py":       "sum.py: defines several workflows (sums, wrong); select one, such as",
 		"sum.py:add":   "not a @weir.workflow function",
 		"sum.py:wrong": "sum.py:19:1: ",

@@ -23,7 +23,8 @@ type inputReport struct {
 	// hasUnreadable is set if the run lacks the digests of some files that its steps may read.
 	hasUnreadable bool
 	// listed has the inputs by absolute name.
-	listed map[string]listedInput
+	listed  map[string]listedInput
+	partial []partialInput
 }
 
 // tableSettings are the settings with which built-in operators name tables.

@@ -144,7 +144,7 @@ func TestCodeRespectsGitignore(t *testing.T) {
 		t.Fatal(err)
 	}
 	list := func() []string {
-		f, err := readCodeDir(t.Context(), "", dir, []string{filepath.Join(dir, "flow.yaml")}, nil)
+		f, err := readCodeDir(t.Context(), "", dir, []string{filepath.Join(dir, "flow.yaml")}, localInputs{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -171,25 +171,31 @@ func TestCodeRespectsGitignore(t *testing.T) {
 
 func TestCodeSizeLimit(t *testing.T) {
 	dir := t.TempDir()
-	large := filepath.Join(dir, "model.bin")
-	if err := errors.Join(os.WriteFile(large, nil, 0o600), os.Truncate(large, maxCodeBytes+1)); err != nil {
-		t.Fatal(err)
+	writeTree(t, dir, map[string]string{"train.py": "", "data/1.csv": "", "data/2.csv": "", "data/small.csv": "", "venv/pyvenv.cfg": ""})
+	var files []*weirv1.InputFile
+	for _, name := range []string{"data/1.csv", "data/2.csv"} {
+		path := filepath.Join(dir, name)
+		if err := os.Truncate(path, maxCodeBytes/2+1); err != nil {
+			t.Fatal(err)
+		}
+		files = append(files, &weirv1.InputFile{Path: path, Bytes: maxCodeBytes/2 + 1})
 	}
-	if err := os.WriteFile(filepath.Join(dir, "train.py"), nil, 0o600); err != nil {
-		t.Fatal(err)
+	for _, name := range []string{"", "src"} {
+		_, err := readCodeDir(t.Context(), name, dir, nil, localInputs{})
+		if err == nil || !strings.Contains(err.Error(), "data (64 MiB)") || !strings.Contains(err.Error(), "--data") {
+			t.Errorf("code %q: %v", name, err)
+		}
 	}
-	// The default directory may hold data, so large files are dropped instead of rejected.
-	f, err := readCodeDir(t.Context(), "", dir, nil, nil)
-	if err != nil || !slices.Equal(f.files, []string{"train.py"}) || !slices.Equal(f.droppedFiles, []string{"model.bin"}) {
-		t.Errorf("by default: %q without %q, %v", f.files, f.droppedFiles, err)
-	}
-	_, err = readCodeDir(t.Context(), "src", dir, nil, nil)
-	if err == nil || !strings.Contains(err.Error(), "model.bin (64 MiB)") || !strings.Contains(err.Error(), "code: none") {
-		t.Errorf("%v", err)
-	}
-	// Large inputs are excluded from the code; commands receive their paths.
-	if _, err := readCodeDir(t.Context(), "", dir, nil, []*weirv1.InputFile{{Path: large, Bytes: maxCodeBytes + 1}}); err != nil {
-		t.Error(err)
+	// Commands receive the paths of inputs. A directory is never left out in part.
+	for input, want := range map[string][]string{
+		"data":       {"train.py"},
+		"data/*.csv": {"data", "train.py"},
+		"data/1.csv": {"data", "data/2.csv", "data/small.csv", "train.py", "venv", "venv/pyvenv.cfg"},
+	} {
+		f, err := readCodeDir(t.Context(), "", dir, nil, localInputs{paths: []string{filepath.Join(dir, input)}, files: files})
+		if err != nil || !slices.Equal(f.files, want) {
+			t.Errorf("with the input %s: %q, %v; want %q", input, f.files, err, want)
+		}
 	}
 }
 

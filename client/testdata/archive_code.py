@@ -7,4 +7,4 @@ from weir._client import submission
 from weir._workflow.spec import Spec
 
 for root in map(Path, sys.argv[1:]):
-    (root / "code.tar").write_bytes(submission.archive_code(Spec("flow.yaml", "", root / "flow"), "", set()))
+    (root / "code.tar").write_bytes(submission.archive_code(Spec("flow.yaml", "", root / "flow"), "", set())[0])

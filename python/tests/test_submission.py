@@ -1,4 +1,4 @@
-from weir._client import submission
+from weir._client import codefiles
 
 
 def test_bytecode_is_excluded_from_code(tmp_path):
@@ -6,4 +6,4 @@ def test_bytecode_is_excluded_from_code(tmp_path):
     for name in "flats.py", "lib/sizes.py", "__pycache__/flats.cpython-311.pyc", "lib/__pycache__/sizes.cpython-311.pyc":
         (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).touch()
-    assert sorted(submission._code_files(tmp_path)) == ["flats.py", "lib/sizes.py"]
+    assert sorted(codefiles.list_files(tmp_path)) == ["flats.py", "lib/sizes.py"]

@@ -102,8 +102,8 @@ def resolve(environment: Mapping[str, Any], directory: Path, programs: Sequence[
     lock[key] = CREDENTIALS.sub("", text)
     if any("${" not in found for found in CREDENTIALS.findall(text)):
         warnings.append(
-            f"{path.name}: the credentials in its URLs are left out of the lock, but the file itself is uploaded if it is in a code "
-            "directory; move them to ~/.netrc or UV_INDEX, on this machine and on the nodes"
+            f"{path.name}: the credentials in its URLs are left out of the lock; "
+            "move them to ~/.netrc or UV_INDEX, on this machine and on the nodes"
         )
     return json.dumps(lock, indent=1, sort_keys=True) + "\n", warnings
 

@@ -63,6 +63,7 @@ func TestPythonAndCLIGiveCommandsWholeDirectories(t *testing.T) {
 	if strings.TrimSpace(added) != "pets@2" {
 		t.Errorf("Python added %s, want the version that the CLI has added", added)
 	}
+	l.file("data/.metadata", "shards")
 	wantReuse(false, "a hidden file", "--from-run last -p data="+data)
 	wantReuse(false, "a dataset", spec+" -p data=pets@latest")
 	l.mustPrint(t, "run logs last", "dog")

@@ -10,21 +10,25 @@ import (
 
 // The values of weirv1.OmittedPath.Reason.
 const (
-	Ignored  = "ignored"
-	Hidden   = "hidden"
-	TooLarge = "size"
-	Input    = "input"
-	Workflow = "workflow"
-	Outside  = "outside"
+	Ignored    = "ignored"
+	Hidden     = "hidden"
+	TooLarge   = "size"
+	Input      = "input"
+	Workflow   = "workflow"
+	Outside    = "outside"
+	Credential = "credential"
+	Cluster    = "cluster"
 )
 
 var explanations = map[string]string{
-	Ignored:  "Git ignores it; add it to Git, or pass it with --data ('links' in a workflow)",
-	Hidden:   "hidden files are uploaded only from a Git repository; rename it, or add it to one",
-	TooLarge: "the code exceeds its size limit; pass it with --data ('links' in a workflow)",
-	Input:    "it is a large input; pass the path of the input to the command, or list it under 'links'",
-	Workflow: "it has the name of the workflow file; rename it, or submit a script with --code",
-	Outside:  "it is outside the code directory; upload the repository with --code ('code' in a workflow)",
+	Ignored:    "Git ignores it; add it to Git, or pass it with --data ('links' in a workflow)",
+	Hidden:     "hidden files are uploaded only from a Git repository; rename it, or add it to one",
+	TooLarge:   "the code exceeds its size limit; pass it with --data ('links' in a workflow)",
+	Input:      "it is a large input; pass the path of the input to the command, or list it under 'links'",
+	Workflow:   "it has the name of the workflow file; rename it, or submit a script with --code",
+	Outside:    "it is outside the code directory; upload the repository with --code ('code' in a workflow)",
+	Credential: "it is a credential file; store the credential with 'weir secret set', and list it under the step's 'secrets'",
+	Cluster:    "it is a data directory of Weir; move the files that the step needs out of it",
 }
 
 var (

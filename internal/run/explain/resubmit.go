@@ -83,7 +83,6 @@ func (s *submittedScript) entryPoint() []string {
 
 // takeFlags returns the flags that stand for settings, and removes those settings and the ones that 'weir submit' generates.
 func (s *submittedScript) takeFlags() (words []string) {
-	hasDefaultFiles := s.isInRepository
 	if s.isInRepository {
 		links := mapping(s.with["links"])
 		inputOf := func(path string) string {
@@ -100,16 +99,14 @@ func (s *submittedScript) takeFlags() (words []string) {
 		deleteIfEqual(s.fields, "resources", `{"memory":"2GiB"}`)
 	}
 	if s.with["reproducible"] == true {
-		words, hasDefaultFiles = append(words, "--reproducible"), true
+		words = append(words, "--reproducible")
 		delete(s.with, "reproducible")
 	}
 	if processes := fmt.Sprint(s.with["processes"]); strings.Trim(processes, "0123456789") == "" {
 		words = append(words, "--processes", processes)
 		delete(s.with, "processes")
 	}
-	if hasDefaultFiles {
-		deleteIfEqual(s.with, "files", `{"files":"."}`)
-	}
+	deleteIfEqual(s.with, "files", `{"files":"."}`)
 	delete(s.with, "command")
 	delete(s.fields, "operator")
 	delete(s.fields, "with")

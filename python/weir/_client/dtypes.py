@@ -19,10 +19,9 @@ def for_training(frame: Any, text: Collection[str] = ()) -> tuple[Any, list[str]
     frame = frames.normalize(frame)
     for name in text:
         if name in frame.columns and any(isinstance(value, dict) or nested.is_list(value) for value in frame[name]):
-            warnings.warn(
-                f"column {name}: a data frame is uploaded as CSV, so prepare will not receive its lists or dictionaries; "
-                "save it as Parquet or JSON Lines, and pass the path",
-                stacklevel=5,
+            raise ValueError(
+                f"column {name}: a data frame is uploaded as CSV, so prepare would not receive its lists or dictionaries; "
+                "save it as Parquet or JSON Lines, and pass the path"
             )
     return _convert_polars(frame) if frames.is_polars(frame) else _convert_pandas(frame)
 

@@ -9,22 +9,15 @@ from pathlib import Path
 TOOL_FILES = (".DS_Store", "._*", ".*.crc", ".git*", ".keep", ".ipynb_checkpoints")
 
 
-class Listing:
-    """Lists directories, and collects the hidden files and directories that it leaves out although they may hold data."""
-
-    def __init__(self) -> None:
-        self.hidden: list[Path] = []
-
-    def files_of(self, directory: Path) -> list[Path]:
-        """Return the visible files at any depth. Links are followed, unless they lead back to an enclosing directory."""
-        files = []
-        for path in sorted(directory.iterdir()):
-            if path.name.startswith("."):
-                if not any(fnmatchcase(path.name, pattern) for pattern in TOOL_FILES):
-                    self.hidden.append(path)
-            elif path.is_dir():
-                if not (path.is_symlink() and any(path.samefile(parent) for parent in path.absolute().parents)):
-                    files += self.files_of(path)
-            elif path.is_file() or not path.exists():  # Reading a broken link reports it.
-                files.append(path)
-        return files
+def files_of(directory: Path) -> list[Path]:
+    """Return the files at any depth. Links are followed, unless they lead back to an enclosing directory."""
+    files = []
+    for path in sorted(directory.iterdir()):
+        if any(fnmatchcase(path.name, pattern) for pattern in TOOL_FILES):
+            continue
+        if path.is_dir():
+            if not (path.is_symlink() and any(path.samefile(parent) for parent in path.absolute().parents)):
+                files += files_of(path)
+        elif path.is_file() or not path.exists():  # Reading a broken link reports it.
+            files.append(path)
+    return files

@@ -8,25 +8,22 @@ import io
 import json
 import os
 import shutil
-import subprocess
 import tarfile
 import tempfile
 import warnings
-from collections.abc import Callable, Container, Iterable, Mapping
+from collections.abc import Callable, Collection, Container, Iterable, Mapping
 from pathlib import Path
 from typing import IO, Any
 from urllib.parse import quote
 
 from weir import frames, requirements
-from weir._client import folders, origin, symlinks
+from weir._client import codefiles, folders, origin, private
 from weir._client.transport import API
 from weir._shared import directories
 from weir._shared.values import encode
 from weir._workflow.spec import Spec, Workflow
 from weir.errors import Invalid
 
-MAX_CODE_BYTES = 64 << 20  # size limit of a command's code directory
-MAX_SOURCE_BYTES = 1 << 20  # Larger input files are excluded from the code.
 MAX_REQUEST_BYTES = 16 << 20  # size limit of the HTTP API
 FILE_ENTRY_BYTES = 160  # the least that a request needs for an input file, besides its path
 PROFILE_BYTES = 64 << 20  # how much of a table is uploaded for profiling
@@ -92,10 +89,10 @@ def _prepare(cluster: API, spec: Spec, text: str, inputs: Mapping[str, Any]) -> 
     locks = [_upload_lock(cluster, environment, directory) for environment in needs.get("python", [])]
     files = _upload_inputs(cluster, needs["files"], directory, tables, values)
     excluded = {(directory / path).resolve() for path in [spec.name, *request["workflows"]]}
-    excluded |= {Path(file["path"]).resolve() for file in files if file["bytes"] > MAX_SOURCE_BYTES}
-    code = [{"name": path, "content": _upload_code(cluster, spec, path, excluded)} for path in needs["code"]]
-    if needs.get("accepts_origin") and spec.directory:
-        code = [folder | {"origin": origin.describe(directory / folder["name"])} for folder in code]
+    paths = codefiles.input_paths(values.values())
+    code = [_upload_code(cluster, spec, path, excluded, paths) for path in needs["code"]]
+    if not needs.get("accepts_origin"):
+        code = [{"name": folder["name"], "content": folder["content"]} for folder in code]
     is_complete = _complete_directories(cluster, needs["files"], values, files)  # These files also remain in the code.
     return request | {"files": files, "code": code + locks, "own_folders": True} | ({} if is_complete else {"fresh": True})
 
@@ -111,11 +108,7 @@ def changed_code(cluster: API, run: Mapping[str, Any], source: str | os.PathLike
     if not paths:
         raise Invalid(400, f"code: run {run['number']} has no uploaded code to replace; fork it without new code")
     excluded = {(directory / path).resolve() for path in run["workflows"]}
-    excluded |= {Path(file["path"]).resolve() for file in run["files"] if int(file["bytes"]) > MAX_SOURCE_BYTES}
-    code = [{"name": path, "content": _upload_code(cluster, spec, path, excluded)} for path in paths]
-    if spec.directory:
-        code = [folder | {"origin": origin.describe(directory / path)} for folder, path in zip(code, paths, strict=True)]
-    return code
+    return [_upload_code(cluster, spec, path, excluded, codefiles.input_paths(run["inputs"].values())) for path in paths]
 
 
 def changed_inputs(cluster: API, run: Mapping[str, Any], inputs: Mapping[str, Any]) -> dict[str, Any]:
@@ -168,26 +161,22 @@ def _complete_directories(cluster: API, needs: Iterable[Mapping[str, Any]], valu
         if not needed.get("whole") or "://" in needed["path"]:
             continue
         path = Path(values[needed["input"]])
-        listing = folders.Listing()
         try:
-            remaining = _describe_remaining(find(path, listing.files_of), files)
+            remaining = _describe_remaining(private.check_data(path, find(path, folders.files_of)), files)
         except OSError as error:
+            advice = "pass a smaller, readable directory, or a dataset from add_data(whole=True)"
+            table = [file for file in files if Path(file["path"]).is_relative_to(path) or Path(file["path"]).match(str(path))]
+            if cluster.call("POST", "/files/locate", {"files": table})["absent"]:  # A command there would get only the table.
+                raise Invalid(400, f"{path}: a node lacks this directory, and it cannot be uploaded whole: {error}; {advice}") from None
             warnings.warn(
-                f"{path}: only its table is recorded ({error}), so commands may not get its other files, and the run reuses no "
-                "results; pass a smaller, readable directory, or a dataset from add_data(whole=True)",
+                f"{path}: only its table is recorded ({error}), so every node must have the directory, and the run reuses no results; "
+                f"{advice}",
                 stacklevel=2,
             )
             is_complete = False
             continue
         _upload(cluster, remaining)
         files.extend(remaining)
-        if listing.hidden:
-            warnings.warn(
-                f"{path}: hidden files such as {listing.hidden[0].name} are not recorded or uploaded, so commands may not get them, "
-                "and the run reuses no results; rename or remove them, or pass an archive",
-                stacklevel=2,
-            )
-            is_complete = False
     return is_complete
 
 
@@ -205,13 +194,9 @@ def upload_directory(cluster: API, directory: Path) -> dict[str, Any]:
     """Upload a whole directory as the CLI does, and return the dataset version without its name."""
     if not directory.is_dir():
         raise NotADirectoryError(f"{directory}: not a directory on this machine; specify the directory to store")
-    listing = folders.Listing()
-    names = sorted(file.relative_to(directory).as_posix() for file in listing.files_of(directory))
+    names = sorted(file.relative_to(directory).as_posix() for file in private.check_data(directory, folders.files_of(directory)))
     if not names:
-        raise FileNotFoundError(f"{directory}: the directory is empty, or has only hidden files; specify another one")
-    if listing.hidden:
-        advice = "if commands need them, add an archive instead"
-        warnings.warn(f"{directory}: hidden files such as {listing.hidden[0].name} are not uploaded; {advice}", stacklevel=3)
+        raise FileNotFoundError(f"{directory}: the directory is empty; specify another one")
     with tempfile.NamedTemporaryFile(suffix=".tar") as tar:  # It may not fit in memory.
         for name in names:
             _append_file(tar, directory / name, name)
@@ -290,7 +275,7 @@ def _upload_frame(cluster: API, frame: Any) -> dict[str, Any]:
 
 def upload_sample(cluster: API, table: Any) -> str:
     """Upload a table for profiling and return its stored path. Only the first file, or the start of a large file, is sent."""
-    files = [frames.as_file(table)] if frames.is_frame(table) else find(Path(table))
+    files = [frames.as_file(table)] if frames.is_frame(table) else private.check_data(Path(table), find(Path(table)))
     path = files[0]
     if not frames.is_frame(table):
         root = next(parent for parent in (Path(table), *Path(table).parents) if parent in path.parents)
@@ -348,7 +333,7 @@ def find(path: Path, files_of: Callable[[Path], list[Path]] = directories.files_
 
 
 def _find_required(path: Path) -> list[Path]:
-    if not (found := find(path, directories.all_files)):
+    if not (found := private.check_data(path, find(path, directories.all_files))):
         raise FileNotFoundError(f"{path}: no such file")
     _check_list_size(path, found)
     directories.check_enclosing(found)
@@ -410,13 +395,16 @@ def _put(cluster: API, name: str, content: IO[bytes], digest: str) -> None:
         raise OSError(f"{name}: the file changed during upload; submit again when no process is writing to it")
 
 
-def _upload_code(cluster: API, spec: Spec, path: str, excluded: set[Path]) -> dict[str, Any]:
-    """Upload a code directory. `path` is relative to the workflow's directory."""
-    content = archive_code(spec, path, excluded)
+def _upload_code(cluster: API, spec: Spec, path: str, excluded: set[Path], inputs: Collection[Path]) -> dict[str, Any]:
+    """Upload a code directory, and return its entry in the run's code. `path` is relative to the workflow's directory."""
+    content, omitted = archive_code(spec, path, excluded, inputs)
     digest = hashlib.sha256(content).hexdigest()
     if _missing(cluster, [digest]):
         _put(cluster, "code.tar", io.BytesIO(content), digest)
-    return {"digest": digest, "bytes": len(content)}
+    folder: dict[str, Any] = {"name": path, "content": {"digest": digest, "bytes": len(content)}}
+    if spec.directory:
+        folder["origin"] = origin.describe(spec.directory / path, omitted)
+    return folder
 
 
 def _upload_lock(cluster: API, environment: Mapping[str, Any], directory: Path) -> dict[str, Any]:
@@ -435,28 +423,12 @@ def _upload_lock(cluster: API, environment: Mapping[str, Any], directory: Path) 
     return {"name": environment["name"], "content": {"digest": digest, "bytes": len(content)}}
 
 
-def archive_code(spec: Spec, path: str, excluded: set[Path]) -> bytes:
-    """Return the archive of a code directory, without the hidden files."""
-    directory, explicit = (spec.directory or Path()) / path, bool(path)
-    in_memory = {} if explicit else spec.files
-    names = _code_files(directory) if explicit or spec.directory else []
-    small = sum(
-        size for name in names if not (directory / name).is_symlink() and (size := (directory / name).stat().st_size) <= MAX_SOURCE_BYTES
-    )
-    linked = symlinks.follow(directory, names, MAX_CODE_BYTES - small)
-    names = [name for name in [*names, *linked.names] if Path(os.path.realpath(directory / name)) not in excluded]
-    sizes = {name: (directory / name).stat().st_size if name in linked.links else (directory / name).lstat().st_size for name in names}
-    for name in sorted(names, key=lambda name: -sizes[name]):
-        if sum(sizes.values()) <= MAX_CODE_BYTES:
-            break
-        if explicit:
-            raise Invalid(
-                400,
-                f"{directory}: the code directory is copied for every command and exceeds the limit of {MAX_CODE_BYTES >> 20} MiB; move "
-                f"large files such as {name} out of it",
-            )
-        del sizes[name]  # Large files next to a workflow are usually data.
-    return _archive(directory, sizes.keys() - in_memory.keys(), in_memory, linked.links)
+def archive_code(spec: Spec, path: str, excluded: set[Path], inputs: Collection[Path] = ()) -> tuple[bytes, dict[str, str]]:
+    """Return the archive of a code directory, and why it lacks some paths."""
+    directory = (spec.directory or Path()) / path
+    in_memory = {} if path else spec.files
+    code = codefiles.select(directory, excluded, inputs) if path or spec.directory else codefiles.Code(directory)
+    return _archive(directory, set(code.names) - in_memory.keys(), in_memory, code.links), code.omitted
 
 
 def _archive(directory: Path, names: Iterable[str], sources: Mapping[str, str], followed: Container[str] = ()) -> bytes:
@@ -489,18 +461,3 @@ def _header(entry: tarfile.TarInfo) -> bytes:
     last[148:156] = b" " * 8
     last[148:156] = b"%06o\0 " % sum(last)
     return bytes(header)
-
-
-def _code_files(directory: Path) -> list[str]:
-    """List the files that git tracks or would track, or all non-hidden files without git. `__pycache__` is excluded."""
-    return [name for name in _list_files(directory) if "__pycache__" not in Path(name).parts]
-
-
-def _list_files(directory: Path) -> list[str]:
-    try:
-        command = ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
-        listed = subprocess.run(command, cwd=directory, capture_output=True, check=True).stdout.decode().split("\0")
-        return [name for name in listed if name and ((directory / name).is_symlink() or (directory / name).is_file())]
-    except (OSError, subprocess.CalledProcessError):
-        found = (path.relative_to(directory) for path in directory.rglob("*") if path.is_symlink() or path.is_file())
-        return [path.as_posix() for path in found if not any(part.startswith(".") for part in path.parts)]

@@ -30,12 +30,13 @@ class Spec:
     def explain(self, message: str) -> str:
         """Translate the YAML locations in an error message to lines of the user's Python code."""
         lines: list[str] = []
+        has_excerpts = re.search(r"^  +\d+ \| ", message, re.MULTILINE)  # The refusal of a credential has none.
         for line in message.split("\n"):
             found = re.match(re.escape(self.name) + r":(\d+):\d+: ", line)
             location = self.locations[int(found[1]) - 1] if found and 0 < int(found[1]) <= len(self.locations) else None
             if found and location:
                 lines.append(f"{location}: {line[found.end() :]}")
-                if code := linecache.getline(location.file, location.line).rstrip():
+                if has_excerpts and (code := linecache.getline(location.file, location.line).rstrip()):
                     lines.append(f"  {location.line} | {code.strip()}")
             elif not lines or not re.match(r"  +\d* \| ", line):  # Drop excerpts of the generated YAML, which the user has not seen.
                 lines.append(line)
@@ -57,11 +58,11 @@ class Workflow(Protocol):
 
 
 def for_script(path: Path) -> Spec:
-    """Return the workflow whose only step runs a script."""
+    """Return the workflow whose only step runs a script. Its work directory is the output `files`."""
     name = re.sub(r"[^a-z0-9]+", "-", path.stem.lower()).strip("-")[:60] or "script"
     command = yamlformat.flow(["python3", "-m", "weir", path.name])
     head = f"apiVersion: weir/v1\nkind: Workflow\nname: {name}\n\nsteps:\n  {name}:\n    operator: command\n"
-    return Spec(f"{path.stem}.yaml", f"{head}    with: {{command: {command}}}\n", path.parent)
+    return Spec(f"{path.stem}.yaml", f"{head}    with: {{command: {command}, files: {{files: .}}}}\n", path.parent)
 
 
 class DefinitionError(TypeError):

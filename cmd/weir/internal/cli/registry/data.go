@@ -117,8 +117,8 @@ matched by a glob, are combined into one table. A workflow can use the dataset w
 accepts a table, as clicks@3 or clicks@latest. Adding a version triggers the schedules that
 watch this dataset.
 
-With --whole, the version is one directory with all its files and subdirectories, except
-hidden ones. A command receives it as that directory.
+With --whole, the version is one directory with all its files and subdirectories.
+A command receives it as that directory.
 
 With --append, the new version also has the files of the latest one, except those with the
 same name, which are replaced. Appending the directory of a partition, such as

@@ -60,11 +60,12 @@ func NewSubmitCommand() *cobra.Command {
 		Long: `Validate a workflow and start a run.
 
 FILE is a YAML workflow or a Python file. If a Python file defines a @weir.workflow function,
-Weir runs that workflow; otherwise it runs the file as a single step. Paths in the workflow
-are relative to FILE; paths passed with -p are relative to the current directory.
+Weir runs that workflow; otherwise it runs the file as a single step, whose work directory
+becomes the output "files". Paths in the workflow are relative to FILE; paths passed with -p
+are relative to the current directory.
 
 --reproducible runs a PyTorch script so that a failure does not change its result, and verifies
-each restart. The script gets the ARGUMENTs, and its files become the output "files". The step
+each restart. The script gets the ARGUMENTs. The step
 is named after FILE, so --set train.resources.gpus=1 gives each process of train.py a GPU.
 
 --code, --module and --data run a script as in its repository. Weir uploads the directory of

@@ -47,7 +47,6 @@ func (opts scriptOptions) settings(command, arguments []string) map[string]any {
 	}
 	if opts.reproducible {
 		values["reproducible"] = true
-		values["files"] = map[string]string{"files": "."}
 	}
 	return values
 }
