@@ -59,7 +59,9 @@ type checkpointUploader struct {
 	unwatch     func()
 	gang        bool // other ranks may write parts of a checkpoint
 	alwaysPrune bool // older entries are deleted, however the newest one was written
+	keepsOthers bool // entries that do not look like older checkpoints are not deleted
 	rank        uint32
+	deleted     string // the first deleted entry that does not look like an older checkpoint
 	warn        func(text string)
 }
 
@@ -79,6 +81,7 @@ const (
 		"directory that rank 0 wrote to $WEIR_CHECKPOINTS; to restore all files of all ranks, set 'checkpoints: shared'"
 	otherRanksWarning = "the files that ranks other than 0 wrote to $WEIR_CHECKPOINTS were not restored; " +
 		"to restore all files of all ranks, set 'checkpoints: shared'"
+	deletedWarning = "%s was deleted from $WEIR_CHECKPOINTS when a newer checkpoint was stored; to keep all files, set 'checkpoints: shared'"
 )
 
 // warn adds a warning to a command's notes and to its standard output. It avoids standard error, whose last line would be
@@ -123,6 +126,7 @@ func (r *runner) openCheckpoints(
 	}
 	s := &checkpointUploader{store: store, user: w.User, dir: filepath.Join(w.Path, "checkpoints"), log: launch.Stderr, onCheckpoint: onStatus}
 	s.gang, s.alwaysPrune = launch.Spec.GetGang().GetSize() > 1, !edition.Edition(launch.Spec.GetEdition()).Has(edition.KeptCheckpoints)
+	s.keepsOthers = edition.Edition(launch.Spec.GetEdition()).Has(edition.KeptOutputs)
 	s.location, s.rank = nextCheckpoint(launch.Spec), launch.Spec.GetGang().GetRank()
 	s.warn = func(text string) { warn(launch.Stdout, w, text) }
 	if err := os.Mkdir(s.dir, 0o700); err != nil {
@@ -207,7 +211,7 @@ func withoutDigits(name string) string {
 }
 
 // scan uploads the newest entry if it is new. An entry that was not renamed into place may be half written, so it must be
-// unchanged between two scans. Older checkpoints are deleted only for a command that commits its checkpoints. Other commands
+// unchanged between two scans. Older entries are deleted only for a command that commits its checkpoints. Other commands
 // manage their own files and may return to an older checkpoint, as frameworks do for the best model.
 func (u *checkpointUploader) scan(ctx context.Context, exited bool) {
 	found := u.newest()
@@ -237,7 +241,11 @@ func (u *checkpointUploader) scan(ctx context.Context, exited bool) {
 		return
 	}
 	u.forEachEntry(func(other checkpointEntry) {
-		if other.isOlderThan(found) && other.isVersionOf(found) {
+		if other.isOlderThan(found) && (other.isVersionOf(found) || !u.keepsOthers) {
+			if u.deleted == "" && !other.isVersionOf(found) {
+				u.deleted = other.name
+				u.warn(fmt.Sprintf(deletedWarning, other.name))
+			}
 			_ = u.user.Do(func() error { return os.RemoveAll(filepath.Join(u.dir, other.name)) }) // leftovers are deleted with the work directory
 		}
 	})
@@ -246,12 +254,12 @@ func (u *checkpointUploader) scan(ctx context.Context, exited bool) {
 // put stores an entry. unmanaged means that the command did not commit the entry, so the command's state may include
 // other files too.
 func (u *checkpointUploader) put(ctx context.Context, e checkpointEntry, unmanaged bool) (*weirv1.Checkpoint, error) {
-	entries, hasOtherFiles := 0, false
+	entries, hasOthers := 0, false
 	u.forEachEntry(func(other checkpointEntry) {
 		entries++
-		hasOtherFiles = hasOtherFiles || !other.isVersionOf(e)
+		hasOthers = hasOthers || !other.isVersionOf(e)
 	})
-	if hasOtherFiles || (unmanaged && (u.gang || entries > 1)) {
+	if (u.keepsOthers && hasOthers) || (unmanaged && (u.gang || entries > 1)) {
 		if err := command.MarkPartial(ctx, u.store, u.location); err != nil {
 			return nil, err
 		}

@@ -17,7 +17,8 @@ func TestUncommittedCheckpointsAreKeptAndPartialRestoreWarns(t *testing.T) {
 	}{
 		"in place":           {`echo 2 > last`, true},
 		"moved from outside": {`echo 2 > ../new && mv ../new last`, true},
-		"committed":          {`echo 2 > .new && mv .new last`, false},
+		"committed":          {`echo 2 > .new && mv .new last`, true},
+		"committed alone":    {`rm best; echo 2 > .new && mv .new last`, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

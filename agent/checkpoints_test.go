@@ -104,9 +104,9 @@ func TestLostFilesAreNoted(t *testing.T) {
 		s.sendOrder(t, nil, task)
 		return s.exit(t, id)
 	}
-	exit := run("r/prunes/1/command/0/1", nil, `touch best 1 .new; mv .new 2; while [ -e 1 ]; do sleep 0.05; done; test -e best`)
-	if exit.GetExit().GetCode() != 0 {
-		t.Error("a file that is no older checkpoint was deleted")
+	exit := run("r/prunes/1/command/0/1", nil, `touch best .new; mv .new last; while [ -e best ]; do sleep 0.05; done`)
+	if notes := exit.GetOutputs()["notes"]; !strings.Contains(notes, "best was deleted") {
+		t.Errorf("notes after a deletion = %s", notes)
 	}
 
 	run("r/shards/1/command/0/1", &weirv1.GangPlace{Size: 2}, "exit 1")
