@@ -125,9 +125,11 @@ type Config struct {
 	// Lease is how long a node may miss heartbeats before it is marked lost, and how long a task of a stalled step may
 	// be unreachable before it is replaced. Default: 10 s.
 	Lease time.Duration
-	// Keep is the retention period for the logs and checkpoints of finished runs. Default: 30 days. A negative value
-	// keeps them forever.
+	// Keep is the retention period for the logs, checkpoints and large outputs of finished runs. A negative value keeps them
+	// forever. By default only logs and superseded checkpoints expire, after 30 days.
 	Keep time.Duration
+	// KeepsOutputs limits Keep to logs and superseded checkpoints. It is implied if Keep is 0.
+	KeepsOutputs bool
 	// Numerics is the numerics class of new runs, and Version is the version of this binary.
 	Numerics, Version string
 	// SignIn is the OpenID Connect provider that authenticates users, or nil.
@@ -228,7 +230,9 @@ type Coordinator struct {
 func New(cfg Config, network Network, storage *Storage, blobs blob.Store, logger *slog.Logger) (*Coordinator, error) {
 	cfg.Profile = cmp.Or(cfg.Profile, "local")
 	cfg.Bootstrap = cmp.Or(cfg.Bootstrap, restore.ModeAuto)
-	cfg.Keep = cmp.Or(cfg.Keep, Keep)
+	if cfg.Keep == 0 {
+		cfg.Keep, cfg.KeepsOutputs = Keep, true
+	}
 	cfg.Lease = cmp.Or(cfg.Lease, defaultLease)
 	if cfg.Console == nil {
 		cfg.Console = web.Files()
@@ -518,8 +522,7 @@ func (c *Coordinator) watchSecretRotation(ctx context.Context) error {
 	return nil
 }
 
-// Keep is the default of Config.Keep. A month leaves time to investigate and resume recent failures, and limits a daily
-// training job to about thirty times its own storage.
+// Keep is how long logs, caches and superseded checkpoints are kept by default. A month leaves time to investigate a failure.
 const Keep = 30 * 24 * time.Hour
 
 // seriesCacheBytes is the size of the cache for step metrics.

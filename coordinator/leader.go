@@ -188,7 +188,8 @@ func (c *Coordinator) leaderConfig() leader.Config {
 	return leader.Config{
 		ID: c.cfg.ID, Address: c.self.Address, Directory: c.cfg.Directory, Profile: c.cfg.Profile,
 		Storage: c.cfg.Storage, Numerics: c.cfg.Numerics, Version: c.cfg.Version, Credentials: c.cfg.Credentials,
-		Development: c.cfg.Development, Lease: c.cfg.Lease, Keep: c.cfg.Keep, Faults: c.cfg.Faults, Dial: c.network.Dial,
+		Development: c.cfg.Development, Lease: c.cfg.Lease, Faults: c.cfg.Faults, Dial: c.network.Dial,
+		Keep: c.cfg.Keep, KeepsOutputs: c.cfg.KeepsOutputs,
 	}
 }
 

@@ -179,7 +179,7 @@ func (c change) unarchive(returning *weirv1.ReturningRun) error {
 	if c.isExpired(run) {
 		c.dropCheckpointsOf(run)
 	} else {
-		c.state.Checkpoints = append(c.state.Checkpoints, returning.Record.Checkpoints...)
+		c.state.Checkpoints = append(c.state.Checkpoints, c.Remaining(run, returning.Record.Checkpoints)...)
 	}
 	c.touch(run)
 	return nil
@@ -252,6 +252,10 @@ func (m *Machine) KeepsCheckpoint(version *weirv1.ModelVersion) bool {
 
 // expire advances the expiry time, and drops the records of the deleted checkpoints.
 func (c change) expire(expiry *weirv1.Expiry) error {
+	if expiry.KeepsOutputs && c.Has(rules.Chains) {
+		c.thin(expiry)
+		return nil
+	}
 	archive := c.archive()
 	if until := expiry.GetUntil(); until.AsTime().After(archive.SweptUntil.AsTime()) {
 		archive.SweptUntil = timestamppb.New(until.AsTime())

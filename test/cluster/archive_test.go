@@ -181,6 +181,41 @@ func TestOldCheckpointsExpire(t *testing.T) {
 	})
 }
 
+// Without a retention period, an old run loses only its logs and the checkpoints that its last one supersedes.
+func TestOldRunKeepsItsOutputsByDefault(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 1)
+		c.stop("c1")
+		c.launch(c.peers[0], coordinator.Config{Peers: c.peers, Keep: 5 * time.Minute, KeepsOutputs: true})
+		c.startNode("n1")
+		client := c.client(secret)
+		for _, isArchived := range []bool{false, true} {
+			request := &weirv1.SubmitRunRequest{Spec: trainingSpec, Inputs: digitsInputs(t), Fresh: true}
+			run := c.runToEnd(client, request, weirv1.RunState_RUN_STATE_SUCCEEDED)
+			list := func() []*weirv1.Checkpoint {
+				return orFatal(client.Control().ListCheckpoints(t.Context(), &weirv1.ListCheckpointsRequest{Run: run.Id}))(t).Checkpoints
+			}
+			before := list()
+			if isArchived {
+				c.forceArchival(client, 250)
+			}
+			time.Sleep(8 * time.Minute)
+			after, stored := list(), orFatal(checkpoint.List(t.Context(), c.blobs, "checkpoints/"+run.Id+"/"))(t)
+			if len(before) < 2 || len(after) != 1 || len(stored) != 1 || after[0].Manifest != before[len(before)-1].Manifest {
+				t.Errorf("of %d checkpoints, %v are listed and %d are stored; want the last", len(before), after, len(stored))
+			}
+			if logs := orFatal(c.blobs.List(t.Context(), "logs/"+run.Id+"/"))(t); len(logs) > 0 {
+				t.Errorf("%d files of the logs remain", len(logs))
+			}
+			orFatal(client.Control().RetryRun(t.Context(), &weirv1.RetryRunRequest{Run: run.Id, Step: "evaluate"}))(t)
+			if repeated := c.watch(client, run.Id, nil); repeated.State != weirv1.RunState_RUN_STATE_SUCCEEDED {
+				t.Error(describe(repeated))
+			}
+		}
+	})
+}
+
 // A run with child runs can be retried after all of them are archived, and keeps the same child runs.
 func TestRetryOfArchivedLoopKeepsChildRuns(t *testing.T) {
 	t.Parallel()

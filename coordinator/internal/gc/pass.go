@@ -12,6 +12,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/checkpoint/command"
 )
 
 // pass is one scan of the store.
@@ -143,10 +144,7 @@ func (s *Sources) thinCheckpoints(ctx context.Context, store blob.Store, run str
 		return blob.DeleteAll(ctx, store, "checkpoints/"+run+"/")
 	}
 	for directory, manifests := range keep {
-		_, err := checkpoint.Sweep(ctx, store, strings.TrimPrefix(directory, "checkpoints/"), manifests)
-		// An unreadable manifest keeps its directory, and must not block the expiry of other runs.
-		if err != nil && !errors.Is(err, checkpoint.ErrDamaged) && !errors.Is(err, checkpoint.ErrNewer) &&
-			!errors.Is(err, blob.ErrNotFound) {
+		if _, err := checkpoint.Sweep(ctx, store, strings.TrimPrefix(directory, "checkpoints/"), manifests); blocksExpiry(err) {
 			return err
 		}
 	}
@@ -155,6 +153,41 @@ func (s *Sources) thinCheckpoints(ctx context.Context, store blob.Store, run str
 			return nil
 		}
 		return store.Delete(ctx, o.Key)
+	})
+}
+
+// blocksExpiry reports whether a sweep must be repeated. An unreadable manifest keeps its directory, and must not block the
+// expiry of other runs.
+func blocksExpiry(err error) bool {
+	return err != nil && !errors.Is(err, checkpoint.ErrDamaged) && !errors.Is(err, checkpoint.ErrNewer) && !errors.Is(err, blob.ErrNotFound)
+}
+
+// DeleteSuperseded deletes the checkpoints of a run, except the final ones and those from which the versions were exported.
+func (s *Sources) DeleteSuperseded(ctx context.Context, store blob.Store, run string, final []*weirv1.Checkpoint, versions []*weirv1.ModelVersion) error {
+	keep := make(map[string][]string) // manifests by training job
+	for _, c := range final {
+		if c.File == "" && !c.Shared {
+			keep[c.Training] = append(keep[c.Training], c.Manifest)
+		} else if _, err := command.Sweep(ctx, store, c.Training, []*weirv1.Checkpoint{c}); blocksExpiry(err) {
+			return err
+		}
+	}
+	for _, version := range versions {
+		manifest, err := s.manifestOf(ctx, store, version)
+		if err != nil {
+			return err
+		}
+		if training := strings.TrimPrefix(path.Dir(manifest), "checkpoints/"); keep[training] != nil {
+			keep[training] = append(keep[training], manifest)
+		}
+	}
+	return deleteWithTables(ctx, store, run, func() error {
+		for training, manifests := range keep {
+			if _, err := checkpoint.Sweep(ctx, store, training, manifests); blocksExpiry(err) {
+				return err
+			}
+		}
+		return nil
 	})
 }
 

@@ -195,7 +195,8 @@ func (v View) Checkpoints(ctx context.Context, id string) (checkpoints []*weirv1
 	}
 	if _, head, err := v.Live(id); errors.Is(err, rules.ErrNotFound) {
 		record, err := v.Record(ctx, head, id)
-		return record.GetCheckpoints(), err
+		v.term.View(func(m *state.Machine) { checkpoints = m.Remaining(record.GetRun(), record.GetCheckpoints()) })
+		return checkpoints, err
 	}
 	return nil, nil
 }

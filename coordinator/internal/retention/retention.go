@@ -28,6 +28,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/checkpoint/command"
 	"github.com/weir-ml/weir/internal/state"
+	"github.com/weir-ml/weir/internal/state/retain"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
@@ -375,9 +376,10 @@ const (
 )
 
 // expireFiles deletes the logs and checkpoints of the oldest runs past the retention period, unless they are still
-// needed. It reports whether more such runs may remain.
+// needed. By default it keeps their final checkpoints. It reports whether more such runs may remain.
 func (mgr *Manager) expireFiles(ctx context.Context) (more bool, err error) {
-	if !mgr.term.Has(rules.Archive) || mgr.term.Config().Keep < 0 {
+	keepsOutputs := mgr.term.Config().KeepsOutputs
+	if !mgr.term.Has(rules.Archive) || mgr.term.Config().Keep < 0 || (keepsOutputs && !mgr.term.Has(rules.Chains)) {
 		return false, nil
 	}
 	now, err := mgr.term.Clock().DeletionTime(ctx)
@@ -387,7 +389,12 @@ func (mgr *Manager) expireFiles(ctx context.Context) (more bool, err error) {
 	limit := now.Add(-mgr.term.Config().Keep)
 	var from time.Time
 	var previouslySpared, live []string
-	mgr.term.View(func(m *state.Machine) { from, previouslySpared = m.Expiry() })
+	mgr.term.View(func(m *state.Machine) {
+		from, previouslySpared = m.Expiry()
+		if keepsOutputs {
+			from, previouslySpared = m.Thinned()
+		}
+	})
 	ended, until, err := mgr.term.Archive().Ended(ctx, from, limit, maxExpiredPerRound)
 	if err != nil {
 		return false, err
@@ -413,7 +420,7 @@ func (mgr *Manager) expireFiles(ctx context.Context) (more bool, err error) {
 	if len(ended)+len(live) == 0 && slices.Equal(spared, previouslySpared) {
 		return false, nil
 	}
-	expiry := &weirv1.Expiry{Until: timestamppb.New(until), Spared: spared}
+	expiry := &weirv1.Expiry{Until: timestamppb.New(until), Spared: spared, KeepsOutputs: keepsOutputs}
 	err = mgr.term.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_Expiry{Expiry: expiry}})
 	return len(ended) >= maxExpiredPerRound, err
 }
@@ -448,6 +455,9 @@ func (mgr *Manager) expireRun(ctx context.Context, id string, run *weirv1.Run) (
 			return false, nil
 		}
 	}
+	if mgr.term.Config().KeepsOutputs {
+		return true, mgr.thinRun(ctx, id, models[id])
+	}
 	if err := mgr.sources.Thin(ctx, mgr.term.Blobs(), id, models[id]); err != nil {
 		return false, err
 	}
@@ -455,6 +465,21 @@ func (mgr *Manager) expireRun(ctx context.Context, id string, run *weirv1.Run) (
 		return false, errors.New("cannot delete all files of an expired run")
 	}
 	return true, nil
+}
+
+// thinRun deletes the logs and the superseded checkpoints of a run. models were exported from its checkpoints.
+func (mgr *Manager) thinRun(ctx context.Context, id string, models []*weirv1.ModelVersion) error {
+	checkpoints, err := mgr.runs.Checkpoints(ctx, id)
+	if err != nil && !errors.Is(err, rules.ErrNotFound) {
+		return err
+	}
+	if err := mgr.sources.DeleteSuperseded(ctx, mgr.term.Blobs(), id, retain.Final(checkpoints), models); err != nil {
+		return err
+	}
+	if !mgr.deletePrefixes(ctx, id, "logs/", "usage/") {
+		return errors.New("cannot delete all logs of an expired run")
+	}
+	return nil
 }
 
 // purgeRemoved deletes the files of runs that were removed at least one sweep ago, so that readers have finished and

@@ -13,6 +13,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/state/retain"
 )
 
 // archiveOwner is the owner of the batches of finished runs. Each names its predecessor, so a lost one ends the check.
@@ -66,7 +67,10 @@ func (c *Check) eachOwner(ctx context.Context, visit func(owner)) error {
 		visit(owner{fmt.Sprintf("%s %s@%d", v.Kind, v.Name, v.Version), "add the same files again", func(i *inspection) error { return i.value(v.Value) }})
 	}
 	err = c.eachRun(ctx, s, func(record *weirv1.RunRecord) {
-		hasExpired := c.hasExpired(record.Run, s.Archive)
+		if c.isPastRetention(record.Run) || endedBefore(record.Run, s.Archive.GetThinned().GetUntil().AsTime()) {
+			record.Checkpoints = retain.Final(record.Checkpoints)
+		}
+		hasExpired := endedBefore(record.Run, s.Archive.GetSweptUntil().AsTime()) || (!c.KeepsOutputs && c.isPastRetention(record.Run))
 		visit(owner{name: fmt.Sprintf("run %d", record.Run.GetNumber()), inspect: func(i *inspection) error { return i.run(record, hasExpired) }})
 	})
 	if lost, ok := errors.AsType[*blob.LostError](err); ok {
@@ -102,8 +106,11 @@ func (c *Check) eachRun(ctx context.Context, s *weirv1.ClusterState, visit func(
 	})
 }
 
-// hasExpired reports whether the leader may have deleted a run's files.
-func (c *Check) hasExpired(run *weirv1.Run, archive *weirv1.RunArchive) bool {
-	ended := run.GetEndedAt()
-	return ended != nil && (ended.AsTime().Before(archive.GetSweptUntil().AsTime()) || (c.Retention >= 0 && time.Since(ended.AsTime()) > c.Retention))
+// isPastRetention reports whether the leader may be deleting a run's files.
+func (c *Check) isPastRetention(run *weirv1.Run) bool {
+	return c.Retention >= 0 && endedBefore(run, time.Now().Add(-c.Retention))
+}
+
+func endedBefore(run *weirv1.Run, limit time.Time) bool {
+	return run.GetEndedAt() != nil && run.EndedAt.AsTime().Before(limit)
 }

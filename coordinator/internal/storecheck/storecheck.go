@@ -43,6 +43,8 @@ type Check struct {
 	Cluster Cluster
 	// Retention is how long a finished run keeps its files. If it is negative, they never expire.
 	Retention time.Duration
+	// KeepsOutputs limits Retention to logs and superseded checkpoints.
+	KeepsOutputs bool
 
 	checkedObjects, checkedBytes, uncheckedObjects, checkedOwners atomic.Uint64
 	isTruncated                                                   atomic.Bool

@@ -73,3 +73,17 @@ func KeepCheckpoints(checkpoints []*weirv1.Checkpoint, keep int) []*weirv1.Check
 	}
 	return checkpoints[first:]
 }
+
+// Final returns the checkpoints that no other supersedes: the newest of each step, and its best. checkpoints are oldest first.
+func Final(checkpoints []*weirv1.Checkpoint) (final []*weirv1.Checkpoint) {
+	newest := make(map[string]*weirv1.Checkpoint)
+	for _, c := range checkpoints {
+		newest[c.Training] = c
+	}
+	for _, c := range checkpoints {
+		if c.Best || c == newest[c.Training] {
+			final = append(final, c)
+		}
+	}
+	return final
+}

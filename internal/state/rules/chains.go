@@ -8,5 +8,6 @@ package rules
 //   - A job with planned faults can be hosted.
 //   - A job rolls back if its latest checkpoint is damaged.
 //   - A new node that cannot isolate teams is closed to user code.
+//   - An old run keeps its outputs and final checkpoints; see RunArchive.thinned.
 //   - Removing a user can revoke her join tokens.
 const Chains Rule = 12

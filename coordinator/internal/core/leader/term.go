@@ -46,7 +46,7 @@ type Config struct {
 	ID, Address, Directory, Profile string
 	Storage, Numerics, Version      string
 	Credentials                     map[string]string
-	Development                     bool
+	Development, KeepsOutputs       bool
 	Lease, Keep                     time.Duration
 	Faults                          *fault.Plan
 	Dial                            func(ctx context.Context, address string) (net.Conn, error)

@@ -109,7 +109,7 @@ const checkProgressInterval = 2 * time.Second
 func (h Handler) CheckStore(_ *weirv1.CheckStoreRequest, stream weirv1.Control_CheckStoreServer) error {
 	ctx := stream.Context()
 	c := h.newCall(ctx)
-	check := &storecheck.Check{Store: c.Blobs(), Cluster: c.retention.Cluster(), Retention: c.Config().Keep}
+	check := &storecheck.Check{Store: c.Blobs(), Cluster: c.retention.Cluster(), Retention: c.Config().Keep, KeepsOutputs: c.Config().KeepsOutputs}
 	progressCtx, stopProgress := context.WithCancel(ctx)
 	var progress sync.WaitGroup
 	progress.Go(func() {

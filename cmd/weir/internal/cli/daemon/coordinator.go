@@ -80,8 +80,9 @@ unless you pass --bootstrap.`,
 	flags.StringVar(&opts.cfg.Storage, "storage", "", "URL of the blob store, such as file:///srv/weir (default: a directory in --dir)")
 	flags.StringVar(&opts.cfg.Profile, "profile", "",
 		"Raft election timeout profile: \"local\" (1s, the default; tolerates busy machines) or \"lan\" (200ms, for dedicated machines)")
-	flags.DurationVar(&opts.cfg.Keep, "keep-files", coordinator.Keep,
-		"retention period for logs and checkpoints of finished runs; -1s keeps them forever; run records and exported models are always kept")
+	flags.DurationVar(&opts.cfg.Keep, "keep-files", 0,
+		"delete the logs, checkpoints and large outputs of finished runs after this time; -1s keeps everything; run records and exported models "+
+			"are always kept (default: delete only logs and superseded checkpoints, after 30 days)")
 	flags.StringVar(&opts.metricsAddress, "metrics-listen", "127.0.0.1:7076", "listen address for /metrics, /livez and /readyz; \"\" disables it")
 	opts.oidc.register(flags)
 	cmd.AddCommand(newCoordinatorListCommand(), newCoordinatorRemoveCommand())
