@@ -17,10 +17,12 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob/hang"
 	"github.com/weir-ml/weir/internal/blob/identity"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/host/nodefile"
 	"github.com/weir-ml/weir/internal/host/pyenv"
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/plugin"
+	"github.com/weir-ml/weir/internal/run/exact"
 )
 
 // prepareTask is prepare, followed by prepareJob if the task is a Slurm job.
@@ -196,6 +198,9 @@ func (r *runner) commandEnvironment(spec *weirv1.TaskSpec, w *workdir.Dir) []str
 		environment = append(environment, name+"="+value)
 	}
 	environment = taskenv.WithThreads(environment, spec.GetResources().GetCpuMillis())
+	if edition.Edition(spec.GetEdition()).Has(edition.LostState) && !exact.AcceptsLostState(spec.GetConfig()) {
+		environment = append(environment, "WEIR_REFUSE_LOST_STATE=1")
+	}
 	run, rest, _ := strings.Cut(spec.GetTaskId(), "/")
 	step, _, _ := strings.Cut(rest, "/")
 	return append(environment, "WEIR_RUN_ID="+run, "WEIR_STEP="+step, "WEIR_OUTPUTS="+w.OutputsPath(), "WEIR_INTERRUPTED="+w.InterruptedPath())

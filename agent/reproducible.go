@@ -69,7 +69,7 @@ func (r *runner) prepareJournalWatch(launch *process.Launch, w *workdir.Dir, red
 	j := &journalWatch{spec: spec, plan: plan, log: launch.Stdout, redact: redact}
 	j.follower = script.Follower{
 		Dir: filepath.Join(w.Path, "journal"), User: w.User, Report: j.add, OnProgress: j.setProgress, Redact: redact,
-		IsInexact: spec.GetReplay().GetNotExact(),
+		IsInexact: spec.GetReplay().GetNotExact(), JudgesDifferences: plan.Strict,
 		IsRestart: location.Started > 1 || location.Try > max(firstAttempt, 1),
 		Journal: journal.Journal{
 			Store: r.store, Training: location.Step, FirstAttempt: firstAttempt, Own: journal.Start{Attempt: location.Try, Incarnation: location.Started},
@@ -179,7 +179,10 @@ func (j *journalWatch) await(ctx context.Context, proc process.Process, grace ti
 	if j.plan.Guarded && exit.GetCode() != 0 {
 		exit.Exception = j.follower.Exception()
 	}
-	if refusal := j.follower.Refusal(); refusal != "" && !succeeded {
+	if refusal := j.follower.Refusal(); refusal != "" && (!succeeded || j.plan.Strict) {
+		if succeeded { // The saved model is examined when the script has already chosen its exit code.
+			exit.Code = 1
+		}
 		exit.Message, exit.Permanent = refusal, true
 		return exit
 	}

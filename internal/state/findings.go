@@ -39,7 +39,9 @@ func (c change) recordFindings(o proc.Ref, status *weirv1.TaskStatus) error {
 			case f.Kind == weirv1.FindingKind_FINDING_KIND_WARNING:
 				c.addWarning(o.Run, o.Step, f.Message)
 			case c.Has(rules.Audits):
-				c.recordAuditedVerdict(o, proto.CloneOf(f))
+				if err := c.recordAuditedVerdict(o, proto.CloneOf(f)); err != nil {
+					return err
+				}
 			default:
 				c.recordVerdict(o, proto.CloneOf(f))
 			}

@@ -13,20 +13,20 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// After an incomplete restore or a differing replay, a reproducible command starts over once, or is marked as not exact
-// (CK5). Package exact makes the decisions.
+// After a restore that has lost state, a reproducible command starts over once, or stops. It continues and is marked as
+// not exact if it accepts that loss, or differs only by nondeterminism (CK5). Package exact makes the decisions.
 
 // recordAuditedVerdict is recordVerdict under rules.Audits.
-func (c change) recordAuditedVerdict(o proc.Ref, verdict *weirv1.JournalFinding) {
+func (c change) recordAuditedVerdict(o proc.Ref, verdict *weirv1.JournalFinding) error {
 	step := o.Step
 	if proc.IsAbandoned(o) || o.ID.Attempt < step.Replay.GetFirstLineage() {
-		return
+		return nil
 	}
 	isIncomplete := slices.ContainsFunc(step.Verdicts, isVerdictOf(o, weirv1.FindingKind_FINDING_KIND_INCOMPLETE))
 	switch verdict.Kind {
 	case weirv1.FindingKind_FINDING_KIND_VERIFIED:
 		if isIncomplete {
-			return
+			return nil
 		}
 		if step.NotExact != nil {
 			verdict.Audited = false
@@ -34,14 +34,15 @@ func (c change) recordAuditedVerdict(o proc.Ref, verdict *weirv1.JournalFinding)
 		}
 	case weirv1.FindingKind_FINDING_KIND_INCOMPLETE:
 		if isIncomplete { // Every rank reports it.
-			return
+			return nil
 		}
 		dropVerified(o)
 	}
 	c.recordVerdict(o, verdict)
-	if exact.IsGap(verdict) {
-		c.settleGap(o, verdict)
+	if !exact.IsGap(verdict) {
+		return nil
 	}
+	return c.settleGap(o, verdict)
 }
 
 // isVerdictOf returns a test for the verdicts of one kind on the start of o.
@@ -55,16 +56,22 @@ func dropVerified(o proc.Ref) {
 	o.Step.Verdicts = slices.DeleteFunc(o.Step.Verdicts, isVerdictOf(o, weirv1.FindingKind_FINDING_KIND_VERIFIED))
 }
 
-// settleGap makes a command start over, or marks it as not exact.
-func (c change) settleGap(o proc.Ref, finding *weirv1.JournalFinding) {
+// refusesLostState reports whether a command must not finish after a restore that has lost state.
+func (c change) refusesLostState(o proc.Ref) bool {
+	return c.Has(rules.Chains) && edition.Edition(o.Run.Edition).Has(edition.LostState) && !exact.AcceptsLostState(o.Step.Config)
+}
+
+// settleGap makes a command start over, stops it, or marks it as not exact.
+func (c change) settleGap(o proc.Ref, finding *weirv1.JournalFinding) error {
 	step := o.Step
+	isRefused := exact.ShowsLoss(step, finding) && c.refusesLostState(o) && !failsFork(o, finding)
 	if finding.Restore != nil && !c.Has(rules.ScriptFailures) {
 		finding.Restore.Unusable = false
 	}
 	// The journal of a marked step is no longer that of an uninterrupted run, so it cannot verify a new start.
-	if mark := step.NotExact; mark != nil && !finding.Restore.GetUnusable() {
+	if mark := step.NotExact; mark != nil && !finding.Restore.GetUnusable() && !isRefused {
 		mark.FirstStep = min(mark.FirstStep, exact.FirstAffectedStep(finding))
-		return
+		return nil
 	}
 	gap := exact.Gap{
 		Restore:        finding.Restore,
@@ -80,12 +87,47 @@ func (c change) settleGap(o proc.Ref, finding *weirv1.JournalFinding) {
 	if !edition.Edition(o.Run.Edition).Has(edition.AuditedScripts) { // Its next agent may be unable to start over.
 		gap.Restore = nil
 	}
-	if obstacle := gap.Obstacle(c.now); obstacle != "" {
-		step.NotExact = cmp.Or(step.NotExact, exact.Mark(finding, obstacle))
-		c.emitWarning(o.Run, step, "not exact: "+step.NotExact.Message)
-		return
+	obstacle := gap.Obstacle(c.now)
+	if obstacle == "" {
+		c.startOver(o, finding)
+		return nil
 	}
-	c.startOver(o, finding)
+	if isRefused {
+		return c.stopAfterLoss(o, finding, obstacle)
+	}
+	step.NotExact = cmp.Or(step.NotExact, exact.Mark(finding, obstacle))
+	c.emitWarning(o.Run, step, "not exact: "+step.NotExact.Message)
+	return nil
+}
+
+// stopAfterLoss fails a step, and keeps its checkpoints. The loss stays among its verdicts, where settleEarlierLoss finds it.
+func (c change) stopAfterLoss(o proc.Ref, loss *weirv1.JournalFinding, obstacle string) error {
+	if !proc.IsActive(o.Step) {
+		return nil
+	}
+	o.Step.MaxAttempts = o.Step.Attempt // Another attempt would lose the same state.
+	// The failure names no task, whose exit would be shown as the cause.
+	failure := &weirv1.Failure{Step: o.Step.Name, Attempt: o.Step.Attempt, Message: exact.Stopped(o.Step.Name, loss, obstacle)}
+	return workflow.FailStep(o.Run, o.Step.Name, failure, c.now)
+}
+
+// settleEarlierLoss decides again about a loss that has stopped a step, when the first process of a retry reports. The
+// script may have saved a checkpoint after that loss, whose restore would pass every check.
+func (c change) settleEarlierLoss(o proc.Ref) error {
+	if !c.Has(rules.Chains) || !o.Step.GetReproducible() || !edition.Edition(o.Run.Edition).Has(edition.LostState) || !o.IsCurrent() {
+		return nil
+	}
+	loss := exact.UnsettledLoss(o.Step)
+	if loss == nil || loss.Attempt >= o.ID.Attempt || o.Task.State != weirv1.TaskState_TASK_STATE_PLACED || proc.IsAbandoned(o) {
+		return nil
+	}
+	return c.update(o.Run, func() error {
+		err := c.settleGap(o, loss)
+		if proc.IsAbandoned(o) { // The journals of earlier attempts have the steps after the loss.
+			o.Step.Replay.FirstLineage = o.ID.Attempt
+		}
+		return err
+	})
 }
 
 // timeoutOf returns when a step that keeps running exceeds its own time limit or one of its run, or zero if there is none.

@@ -1,6 +1,7 @@
 package state_test
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"testing"
@@ -23,7 +24,7 @@ type auditedGang struct {
 func resumeAuditedGang(t *testing.T, change func(*weirv1.Run)) auditedGang {
 	g := auditedGang{newLog(), t}
 	node := nodeJoined("n1")
-	node.GetNodeJoined().Edition = uint32(edition.AuditedScripts)
+	node.GetNodeJoined().Edition = uint32(edition.LostState)
 	g.mustApply(t, node)
 	g.mustApply(t, putDestination("chat"))
 	submission := submit("A", scriptStep("{}"))
@@ -264,6 +265,39 @@ func TestRepeatedExceptionEndsTheDefaultRestarts(t *testing.T) {
 			failure := g.run(t, "A").GetFailure().GetMessage()
 			if strings.Contains(failure, "the same exception after step 25") != c.wantsFailure {
 				t.Errorf("the failure is %q", failure)
+			}
+		})
+	}
+}
+
+func TestLongScriptStopsOnlyAfterALossOfState(t *testing.T) {
+	unexplained, nondeterministic := differsAt(11), differsAt(11)
+	unexplained.Restore = &weirv1.RestoreAudit{Step: 10, Seconds: 500, Lost: []string{"the data"}}
+	nondeterministic.Restore = &weirv1.RestoreAudit{Step: 10, Seconds: 500, Obstacle: "it uses atomics"}
+	for name, c := range map[string]struct {
+		findings []*weirv1.JournalFinding
+		config   string
+		stops    bool
+	}{
+		"an incomplete restore":       {findings: []*weirv1.JournalFinding{incompleteRestore()}, stops: true},
+		"an unexplained difference":   {findings: []*weirv1.JournalFinding{unexplained}, stops: true},
+		"known nondeterminism":        {findings: []*weirv1.JournalFinding{nondeterministic}},
+		"a loss after nondeterminism": {findings: []*weirv1.JournalFinding{nondeterministic, incompleteRestore()}, stops: true},
+		"an accepted loss":            {findings: []*weirv1.JournalFinding{incompleteRestore()}, config: `{"accept_lost_state":true}`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			g := resumeAuditedGang(t, func(run *weirv1.Run) {
+				step := run.Steps[0]
+				run.Edition, step.StartOverWithinMs, step.MaxAttempts = uint32(edition.LostState), new(uint64(1)), 3
+				step.Config = cmp.Or(c.config, step.Config)
+			})
+			g.exit(0, 0, nil, c.findings...)
+			g.exit(1, 0, nil)
+			run := g.run(t, "A")
+			hasStopped := run.State == weirv1.RunState_RUN_STATE_FAILED && strings.Contains(run.Failure.Message, "gang.accept_lost_state=true")
+			isMarked := run.State == weirv1.RunState_RUN_STATE_SUCCEEDED && run.NotExact != ""
+			if hasStopped != c.stops || isMarked == c.stops || (c.stops && g.step().Checkpoint == nil) {
+				t.Errorf("the run is %v", run)
 			}
 		})
 	}

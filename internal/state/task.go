@@ -59,6 +59,9 @@ func (c change) observe(status *weirv1.TaskStatus) error {
 	if err := c.recordWorkingCopies(o, status); err != nil {
 		return err
 	}
+	if err := c.settleEarlierLoss(o); err != nil {
+		return err
+	}
 	if err := c.recordFindings(o, status); err != nil {
 		return err
 	}

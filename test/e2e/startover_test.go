@@ -14,6 +14,7 @@ import (
 const (
 	submitAudited = "submit testdata/startover/train.yaml "
 	killAtStep8   = " --fault train/command/0@8"
+	acceptLoss    = " --set train.start_over_within=0 --set train.accept_lost_state=true"
 )
 
 // watchAudited runs a command that starts a run, and returns the run once it has succeeded.
@@ -67,11 +68,47 @@ func TestPythonScriptStartsOver(t *testing.T) {
 	}
 }
 
+// The script saves again after its loss, so a retry must not trust its newest checkpoint.
+func TestPythonScriptThatLostStateStopsUntilItsUserDecides(t *testing.T) {
+	t.Parallel()
+	c := newPythonCluster(t, python.With(t, "json"))
+	const stopped = "so the result would be wrong; the script did not start over"
+	for _, mistake := range []string{"loses", "differs"} {
+		submit := submitAudited + "--watch --set train.start_over_within=1ms -p mistake=" + mistake + killAtStep8
+		c.mustExit(t, false, submit, stopped)
+		c.mustExit(t, false, "run retry last --watch", stopped)
+		if run := c.watchAudited(t, "run retry last --set train.accept_lost_state=true"); run.NotExact == "" || run.Steps[0].Outputs["weights"] == "12" {
+			t.Errorf("%s: the retry has not continued from the checkpoint with a mark: %v", mistake, run)
+		}
+		c.mustExit(t, false, submit, stopped)
+		if run := c.watchAudited(t, "run retry last --set train.start_over_within=1h"); run.NotExact != "" || run.Steps[0].Outputs["weights"] != "12" {
+			t.Errorf("%s: the retry has not started over: %v", mistake, run)
+		}
+	}
+}
+
+func TestPythonRestartKeepsHiddenFilesAndNeverLosesItsPosition(t *testing.T) {
+	t.Parallel()
+	c := newPythonCluster(t, python.With(t, "torch"))
+	const submit = `submit testdata/startover/position.py --reproducible --fault position/command/0@7 --set position.start_over_within=1ms ` +
+		`--set position.environment={"WEIR_CHECKPOINT_EVERY":"5"}`
+	c.mustExit(t, false, submit+" --watch -- generator", "the restore of step 5 lost records", "its checkpoint is kept")
+	if run := c.watchAudited(t, submit); run.Steps[0].Outputs["distinct"] != "10" || run.NotExact != "" {
+		t.Errorf("the log in a hidden directory is incomplete: %v", run.Steps[0])
+	}
+}
+
+func TestPythonScriptThatSavesNaNFailsWithoutLoggingAMetric(t *testing.T) {
+	t.Parallel()
+	c := newPythonCluster(t, python.With(t, "torch"))
+	c.mustExit(t, false, "submit testdata/startover/diverging.py --reproducible --watch", "training has diverged, and the weights in model.pt are NaN")
+}
+
 func TestPythonScriptIsMarkedAsNotExact(t *testing.T) {
 	t.Parallel()
 	c := newPythonCluster(t, python.With(t, "json"))
 	const cause = "the restore of step 5 lost saver.best; the script did not start over, because start_over_within is 0"
-	marked := c.watchAudited(t, submitAudited+"--set train.start_over_within=0"+killAtStep8)
+	marked := c.watchAudited(t, submitAudited+acceptLoss+killAtStep8)
 	undisturbed := c.watchAudited(t, submitAudited+"--fault train/command/0@99 --set train.fork={}")
 	if got := undisturbed.Steps[0].Outputs["numbering"]; got != "1" {
 		t.Errorf("a history without a numbering gives the numbering %s", got)
@@ -92,7 +129,7 @@ func TestPythonScriptIsMarkedAsNotExact(t *testing.T) {
 func TestPythonScriptThatIsNotExactIsNotCachedAndMarksItsParent(t *testing.T) {
 	t.Parallel()
 	c := newPythonCluster(t, python.With(t, "json"))
-	const submit = submitAudited + `--set train.cache=true --set train.processes=1 --set train.environment={"DIE_AT":"8"}`
+	const submit = submitAudited + `--set train.cache=true --set train.accept_lost_state=true --set train.processes=1 --set train.environment={"DIE_AT":"8"}`
 	if run := c.watchAudited(t, submit+" --set train.start_over_within=0"); run.NotExact == "" {
 		t.Fatal("the first run is not marked")
 	}

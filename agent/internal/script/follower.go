@@ -16,6 +16,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/host/uid"
+	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/run/exact"
 	"github.com/weir-ml/weir/internal/run/hyperparams"
 	"github.com/weir-ml/weir/internal/run/journal"
@@ -46,8 +47,9 @@ type Follower struct {
 	Commit    *uint64
 	// IsInexact is set if the step is already not exact.
 	IsInexact bool
-	// RevisedUpTo is passed to journal.Verifier.
-	RevisedUpTo uint64
+	// These are passed to journal.Verifier.
+	RevisedUpTo       uint64
+	JudgesDifferences bool
 	// Redact removes secrets from a string.
 	Redact func(string) string
 	// Report receives all warnings, incomplete restores and differences, and the other verdicts of rank 0.
@@ -123,7 +125,7 @@ func (f *Follower) LastStep() (step uint64) {
 // RestoredStep returns the step of the checkpoint that Weir has restored, or 0.
 func (f *Follower) RestoredStep() uint64 { return f.restored }
 
-// Refusal returns why the new code of a fork cannot continue from its checkpoint, or "".
+// Refusal returns why the step must fail, as when the new code of a fork cannot continue or the saved model is NaN, or "".
 func (f *Follower) Refusal() string { return f.refusal }
 
 // Exception returns the value of weirv1.Exit.exception.
@@ -183,7 +185,7 @@ func (f *Follower) rankOf(name string) *rank {
 			f.Report(verdict)
 		}
 	}}
-	r.verifier.RevisedUpTo = f.RevisedUpTo
+	r.verifier.RevisedUpTo, r.verifier.JudgesDifferences = f.RevisedUpTo, f.JudgesDifferences
 	f.ranks[number] = r
 	return r
 }
@@ -228,6 +230,7 @@ func (f *Follower) handleEntry(ctx context.Context, r *rank, line []byte) error 
 	}
 	err := json.Unmarshal(line, &parsed)
 	e := parsed.Entry
+	e.Nondeterminism = humanize.Truncate(e.Nondeterminism, maxTextRunes)
 	switch {
 	case err == nil && parsed.Refusal != "":
 		f.refusal = f.Redact(parsed.Refusal)

@@ -54,6 +54,8 @@ type Plan struct {
 	// continue from an earlier checkpoint.
 	Guarded      bool `json:"guarded,omitempty"`
 	Unrestorable bool `json:"unrestorable,omitempty"`
+	// Strict is set from edition.LostState and edition.AttributedScores on.
+	Strict bool `json:"strict,omitempty"`
 	// SharesSignals is set in a Slurm job, all of whose processes get the SIGTERM that stops it.
 	SharesSignals bool `json:"shares_signals,omitempty"`
 	// StorageBytes is the ephemeral storage of the command's pod, or 0. A save that would get the pod evicted is skipped.
@@ -96,6 +98,7 @@ func PlanOf(spec *weirv1.TaskSpec) *Plan {
 		Audit: runEdition.Has(edition.AuditedScripts), Cautious: spec.GetReplay().GetCautious(), Secrets: secretVariables(spec),
 		RevisedAfter: revision.GetStep(), AcceptsChanges: revision.GetAccepted(),
 		Guarded: runEdition.Has(edition.GuardedScripts), Unrestorable: spec.GetReplay().GetStartOver().GetUnusable(),
+		Strict: runEdition.Has(edition.LostState),
 	}
 	if runEdition.Has(edition.SavedScores) {
 		plan.Scores, plan.Outputs = true, outputPaths(spec)

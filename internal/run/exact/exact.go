@@ -1,10 +1,11 @@
 // Package exact decides how a reproducible command continues when a restart may have changed its result. It performs no
 // I/O. The state machine stores its decisions and texts, so changing either needs a new rule.
 //
-// Start with Gap, NextResumption and RepeatsException.
+// Start with Gap, ShowsLoss, NextResumption and RepeatsException.
 package exact
 
 import (
+	"encoding/json"
 	"fmt"
 	"strings"
 	"time"
@@ -18,6 +19,28 @@ const DefaultLimit = 10 * time.Minute
 // IsGap reports whether a finding is an incomplete restore or a differing replay.
 func IsGap(f *weirv1.JournalFinding) bool {
 	return f.GetKind() == weirv1.FindingKind_FINDING_KIND_INCOMPLETE || f.GetKind() == weirv1.FindingKind_FINDING_KIND_DIFFERS
+}
+
+// ShowsLoss reports whether a finding shows that a restore has lost state. A step that is marked as not exact is known not to
+// repeat its steps, so only an audit can show that.
+func ShowsLoss(step *weirv1.Step, f *weirv1.JournalFinding) bool {
+	isEvidence := f.Kind == weirv1.FindingKind_FINDING_KIND_INCOMPLETE || (IsGap(f) && step.NotExact == nil)
+	return isEvidence && len(f.Restore.GetLost()) > 0
+}
+
+// AcceptsLostState reports whether a command has the setting accept_lost_state, given its settings as JSON.
+func AcceptsLostState(settings string) bool {
+	var config struct {
+		Accepts bool `json:"accept_lost_state"`
+	}
+	return json.Unmarshal([]byte(settings), &config) == nil && config.Accepts
+}
+
+// Stopped returns the failure of a step that has lost state, and does not start over because of obstacle.
+func Stopped(step string, gap *weirv1.JournalFinding, obstacle string) string {
+	return fmt.Sprintf("%[1]s, so the result would be wrong; the script did not start over, because %[2]s; its checkpoint is kept. "+
+		"Make that state restorable (docs/reference/scripts.md#starting-over), or continue without it: "+
+		"retry the run with --set %[3]s.accept_lost_state=true", cause(gap), obstacle, step)
 }
 
 // Gap is the situation of a command after an incomplete restore or a differing replay.
@@ -116,4 +139,17 @@ func WeightsMatched(first, last uint64) string {
 // MatchedAfterGap is the verdict on matching steps of a command that is already not exact.
 func MatchedAfterGap(first, last uint64) string {
 	return WeightsMatched(first, last) + ", but the run is already not exact"
+}
+
+// UnsettledLoss returns the verdict on a loss of state after which a step has not started over, or nil.
+func UnsettledLoss(step *weirv1.Step) (loss *weirv1.JournalFinding) {
+	for _, verdict := range step.Verdicts {
+		switch {
+		case verdict.Kind == weirv1.FindingKind_FINDING_KIND_STARTED_OVER:
+			loss = nil
+		case loss == nil && ShowsLoss(step, verdict):
+			loss = verdict
+		}
+	}
+	return loss
 }

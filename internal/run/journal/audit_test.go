@@ -73,3 +73,40 @@ func TestAbandonedStartIsNoRecord(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 }
+
+func TestDifferenceShowsLostStateUnlessNondeterminismIsKnown(t *testing.T) {
+	const atomics = "it uses atomics"
+	for name, c := range map[string]struct {
+		first     uint64
+		isAudited bool
+		change    func(*Entry)
+		wantsLoss bool
+	}{
+		"no known cause":             {first: 11, isAudited: true, change: func(*Entry) {}, wantsLoss: true},
+		"a nondeterministic kernel":  {first: 11, isAudited: true, change: func(e *Entry) { e.Nondeterminism = atomics }},
+		"another platform":           {first: 11, isAudited: true, change: func(e *Entry) { e.Platform = "neon" }},
+		"another platform of a peer": {first: 11, isAudited: true, change: func(e *Entry) { e.Peers = "other" }},
+		"nothing was restored":       {first: 1, change: func(*Entry) {}},
+		"its own code":               {first: 11, change: func(*Entry) {}, wantsLoss: true},
+		"its own code and a kernel":  {first: 11, change: func(e *Entry) { e.Nondeterminism = atomics }},
+		"a kernel and no optimizer":  {first: 11, change: func(e *Entry) { e.Nondeterminism, e.Optimizer = atomics, "empty" }, wantsLoss: true},
+	} {
+		j := newJob(t)
+		j.run(entries(1, 15, nil))
+		v := j.restart()
+		v.JudgesDifferences = true
+		var got *weirv1.JournalFinding
+		v.Report = func(f *weirv1.JournalFinding) { got = f }
+		if c.isAudited {
+			v.Restored(&weirv1.RestoreAudit{Step: 10}, nil)
+		}
+		e := entries(c.first, c.first, c.change)[0]
+		e.Weights = "other"
+		j.must(v.Observe(t.Context(), e))
+		isLoss := len(got.Restore.GetLost()) > 0
+		wouldStartOver := got.Restore != nil && got.Restore.Obstacle == ""
+		if got.Kind != weirv1.FindingKind_FINDING_KIND_DIFFERS || isLoss != c.wantsLoss || wouldStartOver != (c.wantsLoss && c.isAudited) {
+			t.Errorf("%s: got %v", name, got)
+		}
+	}
+}

@@ -6,6 +6,7 @@
 package journal
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 )
@@ -25,8 +26,12 @@ type Entry struct {
 	Batch     string `json:"batch,omitempty"`
 	// Platform names the number of ranks and the numerics class.
 	Platform string `json:"platform"`
+	// Peers covers the platforms of all ranks, if Weir resumes the script and it has several.
+	Peers string `json:"peers,omitempty"`
 	// NCCL has that library's version and settings. It is empty with another backend, and in the journals of release 1.1.0.
 	NCCL string `json:"nccl,omitempty"`
+	// Nondeterminism is a clause such as "it uses an operation without a deterministic algorithm", if the script knows of any.
+	Nondeterminism string `json:"nondeterminism,omitempty"`
 	// Commit is the number under which the script committed a checkpoint after this step, if it did.
 	Commit *uint64 `json:"commit,omitempty"`
 	// Branch counts the differences that the job has had up to this step. The Verifier sets it. A record with a lower
@@ -48,6 +53,20 @@ func differingInputs(a, b Entry) (names []string) {
 		}
 	}
 	return names
+}
+
+// nondeterminism returns a known reason for which two executions of a step may differ with equal state, or "".
+func nondeterminism(recorded, repeated Entry) string {
+	if recorded.Platform != repeated.Platform {
+		return fmt.Sprintf("the platform changed from %q to %q", recorded.Platform, repeated.Platform)
+	}
+	if recorded.Peers != repeated.Peers {
+		return "the platform of another rank changed"
+	}
+	if recorded.NCCL != "" && repeated.NCCL != "" && recorded.NCCL != repeated.NCCL {
+		return fmt.Sprintf("NCCL changed from %q to %q", recorded.NCCL, repeated.NCCL)
+	}
+	return cmp.Or(repeated.Nondeterminism, recorded.Nondeterminism)
 }
 
 // cause describes the likely reason why two executions of a step gave different weights. lost has the state that

@@ -20,6 +20,9 @@ type Verifier struct {
 	IsInexact bool
 	// RevisedUpTo is the last step whose record is from other code or arguments, or 0.
 	RevisedUpTo uint64
+	// JudgesDifferences is set from edition.LostState on. The audit in the verdict on a difference then has either lost state,
+	// or the known nondeterminism as its obstacle.
+	JudgesDifferences bool
 	// Report receives the verdicts.
 	Report func(*weirv1.JournalFinding)
 
@@ -50,8 +53,9 @@ func (v *Verifier) Restored(audit *weirv1.RestoreAudit, unknown []string) {
 func (v *Verifier) isIncomplete() bool { return len(v.restore.GetLost()) > 0 }
 
 // checkPlatform makes a change of the platform an obstacle to starting over, because the new start could not match either.
+// It does not apply with JudgesDifferences, where other bits are better than lost state.
 func (v *Verifier) checkPlatform(recorded, repeated Entry) {
-	if v.restore != nil && v.restore.Obstacle == "" && recorded.Platform != repeated.Platform {
+	if !v.JudgesDifferences && v.restore != nil && v.restore.Obstacle == "" && recorded.Platform != repeated.Platform {
 		v.restore.Obstacle = fmt.Sprintf("the platform changed from %q to %q", recorded.Platform, repeated.Platform)
 	}
 }
@@ -177,6 +181,7 @@ func (v *Verifier) compare(ctx context.Context, e Entry) error {
 		if e.Step <= v.RevisedUpTo && !v.isIncomplete() && recorded.Platform == e.Platform {
 			likely = revisionCause(recorded, e)
 		}
+		v.judgeDifference(recorded, e, likely)
 		v.report(weirv1.FindingKind_FINDING_KIND_DIFFERS, e.Step, e.Step,
 			fmt.Sprintf("differs from step %d on, as seen on rank %d; likely cause: %s", e.Step, v.Record.Rank, likely))
 	default:
@@ -189,6 +194,27 @@ func (v *Verifier) compare(ctx context.Context, e Entry) error {
 		v.last, v.branch = e.Step, recorded.Branch
 	}
 	return nil
+}
+
+// judgeDifference records in the audit whether the first step that differs shows lost state. likely describes the cause.
+func (v *Verifier) judgeDifference(recorded, repeated Entry, likely string) {
+	// A start that has left out no step is an uninterrupted run, even if it is not the same one.
+	if !v.JudgesDifferences || !v.hasResumed || v.isIncomplete() || repeated.Step <= v.RevisedUpTo {
+		return
+	}
+	known := nondeterminism(recorded, repeated)
+	if v.restore == nil {
+		v.restore = &weirv1.RestoreAudit{Obstacle: "Weir has not restored its checkpoint"}
+		// No audit has covered them, and nondeterminism cannot change what the first step starts from.
+		if repeated.Step != v.observed+1 && (recorded.Before != repeated.Before || recorded.Optimizer != repeated.Optimizer) {
+			known = ""
+		}
+	}
+	if known != "" {
+		v.restore.Obstacle = known
+		return
+	}
+	v.restore.Lost = []string{likely}
 }
 
 // Close reports a pending audit, and the steps that have matched since the last verdict.

@@ -92,6 +92,6 @@ func AffectingScript(before, after string) []string {
 	names := slices.AppendSeq(slices.Collect(maps.Keys(old)), maps.Keys(current))
 	slices.Sort(names)
 	return slices.DeleteFunc(slices.Compact(names), func(name string) bool {
-		return name == "files" || name == "stall" || bytes.Equal(old[name], current[name])
+		return name == "files" || name == "stall" || name == "accept_lost_state" || bytes.Equal(old[name], current[name])
 	})
 }

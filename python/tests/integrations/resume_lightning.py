@@ -96,3 +96,11 @@ with mock.patch("weir._task.commits.commit"):  # It would wait for an agent.
     check(loader={"num_workers": 1})
     check("within an epoch", saver={"every_n_train_steps": 4})
     check("own random state", loader={"num_workers": 1, "persistent_workers": True})
+    with mock.patch.dict(os.environ, WEIR_REFUSE_LOST_STATE="1", WEIR_STEP="fit"):
+        check()
+        try:
+            check(saver={"every_n_train_steps": 4})
+        except RuntimeError as error:
+            assert "within an epoch" in str(error) and "fit.accept_lost_state=true" in str(error), error
+        else:
+            raise AssertionError("a restart has continued without its position")

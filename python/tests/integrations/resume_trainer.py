@@ -190,7 +190,7 @@ exact(stop_after=2 * BATCHES - 1, enable_jit_checkpoint=True, save_strategy="no"
 exact(stop_after=2 * BATCHES - 1, enable_jit_checkpoint=True, **restored)
 exact(stop_after=BATCHES + 1, note=WITHIN_EPOCH, enable_jit_checkpoint=True, **restored)
 
-noted("set restore_callback_states_from_checkpoint=True", patience=2, **evaluated)
+exact(patience=2, **evaluated)
 noted("had stopped early", stop_after=-1, **restored)
 noted("remove eval_on_start", eval_on_start=True, **restored | {"patience": 3, "num_train_epochs": 6})
 # An evaluation draws from the CPU's generator, which dropout on a GPU does not use.

@@ -26,6 +26,17 @@ def warn_differs(cause: str, remedy: str) -> None:
         task.note(text)
 
 
+def refuse_lost_state(cause: str, remedy: str) -> None:
+    """Fail a restart that has lost state, unless its step accepts that. Outside a workflow, only warn."""
+    if not os.environ.get("WEIR_REFUSE_LOST_STATE"):
+        warn_differs(cause, remedy)
+        return
+    raise RuntimeError(
+        f"{cause}, so the result would be wrong; {remedy}. The checkpoint is kept; to continue from it anyway, "
+        f"retry the run with --set {os.environ['WEIR_STEP']}.accept_lost_state=true"
+    )
+
+
 def scalars(values: Mapping[str, Any]) -> dict[str, float]:
     """Return the values that are numbers or one-element tensors, except those whose names the metrics file reserves."""
     return {

@@ -12,7 +12,7 @@ import torch
 
 from weir import reduction, saving, task
 from weir._task import commits
-from weir.callbacks.common import report, require_stored, scalars, warn_differs
+from weir.callbacks.common import refuse_lost_state, report, require_stored, scalars, warn_differs
 
 # The two distributions of Lightning reject each other's callbacks.
 if not TYPE_CHECKING and "pytorch_lightning" in sys.modules and "lightning.pytorch" not in sys.modules:
@@ -129,14 +129,16 @@ class LightningCallback(pl.Callback):
 
 
 def _check_resume(trainer: Any, batch_idx: int, saved_epoch: int | None) -> None:
-    """Warn if the first batch after a restart may not be the one that followed the checkpoint."""
+    """Refuse a restart that has lost its position, and warn if its first batch may not be the one that followed the checkpoint."""
     loaders = trainer.fit_loop._combined_loader.flattened
     if batch_idx >= trainer.num_training_batches:
         warn_differs("Lightning has resumed with an extra batch", "set max_epochs instead of max_steps")
+    elif batch_idx > 0 and all(hasattr(loader, "load_state_dict") for loader in loaders):
+        warn_differs("Lightning has resumed within an epoch, by the state of the data loader", "save at the end of an epoch")
     elif batch_idx > 0:
-        warn_differs("Lightning has resumed within an epoch, where it does not restore its position", "save at the end of an epoch")
+        refuse_lost_state("Lightning has resumed within an epoch, where it does not restore its position", "save at the end of an epoch")
     elif saved_epoch not in (None, trainer.current_epoch):
-        warn_differs("Lightning has miscounted its epochs when it resumed", "save with every_n_epochs instead of every_n_train_steps")
+        refuse_lost_state("Lightning has miscounted its epochs when it resumed", "save with every_n_epochs instead of every_n_train_steps")
     elif trainer.fit_loop._data_fetcher.length is None:
         warn_differs("Lightning has resumed with a data loader of unknown length", "give the dataset a __len__")
     elif any(getattr(loader, "persistent_workers", False) or getattr(loader, "generator", None) for loader in loaders):

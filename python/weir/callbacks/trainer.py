@@ -12,14 +12,17 @@ import transformers
 
 from weir import reduction, task
 from weir._task import commits
-from weir.callbacks.common import report, report_restored_model, require_stored, scalars, warn_differs
+from weir.callbacks.common import refuse_lost_state, report, report_restored_model, require_stored, scalars, warn_differs
+
+_BY_EPOCH = 'set save_strategy="epoch"'
 
 
 class TrainerCallback(transformers.TrainerCallback):
     """Commit each checkpoint of a Hugging Face `Trainer`, and report the metrics that it logs.
 
     Set `output_dir` to `weir.checkpoint().folder`, and the step's `checkpoints` to `shared`. It refuses
-    `save_only_model`, and adds a note to the run if another setting keeps a restart from repeating the training exactly.
+    `save_only_model`, and a restart that has lost state. It adds a note to the run if another setting may keep a restart
+    from repeating the training exactly.
 
     Args:
         ordered: Apply `weir.ordered` to the Trainer's `DistributedDataParallel` module, so that restarts do not change
@@ -34,6 +37,10 @@ class TrainerCallback(transformers.TrainerCallback):
         self._stop_after_save = False
 
     def on_init_end(self, args: Any, state: Any, control: Any, **_: Any) -> None:
+        args.restore_callback_states_from_checkpoint = True  # Otherwise a restart would reset early stopping.
+        self._watch_sigterm(args)
+
+    def _watch_sigterm(self, args: Any) -> None:
         # Trainer's handler saves on a timer: ranks may save different steps, or within a step, and no callback is notified.
         if _saves_on_sigterm(args):
             signal.signal(signal.SIGTERM, self._handle_sigterm)
@@ -45,9 +52,11 @@ class TrainerCallback(transformers.TrainerCallback):
                     "save_only_model: a restart would lose the optimizer, the schedule and the random state; remove this setting"
                 )
             require_stored("output_dir", args.output_dir)
-        self.on_init_end(args, state, control)  # The callback may have been added later.
+        self._watch_sigterm(args)  # The callback may have been added later.
         self._find_wrapper, self._interrupted, self._stop_after_save = self._ordered, False, False
         if state.global_step:
+            for cause, remedy in _losses(args, state):
+                refuse_lost_state(cause, remedy)
             for cause, remedy in _differences(args, state):
                 warn_differs(cause, remedy)
 
@@ -106,14 +115,27 @@ def _on_any_rank(value: bool, device: torch.device) -> bool:
     return bool(count)
 
 
-def _differences(args: Any, state: Any) -> Iterator[tuple[str, str]]:
-    """Yield each cause for which a resumed training may differ from an uninterrupted one, with its remedy."""
+def _losses(args: Any, state: Any) -> Iterator[tuple[str, str]]:
+    """Yield each kind of state that a resumed training has lost, with its remedy."""
     saved = dict(getattr(state, "stateful_callbacks", {}))
     had_stopped = saved.pop("TrainerControl", {}).get("args", {}).get("should_training_stop")
     if had_stopped and state.global_step < state.max_steps:
         yield "Trainer has resumed a training that had stopped early", "use the model of the checkpoint from which it resumed"
     if saved and not args.restore_callback_states_from_checkpoint:
         yield f"Trainer has reset the state of {', '.join(saved)}", "set restore_callback_states_from_checkpoint=True"
+    if (state.epoch or 0) % 1 and not args.ignore_data_skip and _reshuffles(args):
+        yield "Trainer has resumed within an epoch, where its sampler draws another order", _BY_EPOCH
+
+
+def _reshuffles(args: Any) -> bool:
+    """Report whether a restart draws another order for its epoch, and so repeats some records and omits others."""
+    by_length = getattr(args, "train_sampling_strategy", "") == "group_by_length" or getattr(args, "group_by_length", False)
+    return bool(by_length or not args.accelerator_config.use_seedable_sampler)
+
+
+def _differences(args: Any, state: Any) -> Iterator[tuple[str, str]]:
+    """Yield each other cause for which a resumed training may differ from an uninterrupted one, with its remedy."""
+    saved = [name for name in getattr(state, "stateful_callbacks", {}) if name != "TrainerControl"]
     if saved and args.eval_on_start:
         yield f"Trainer evaluates again after a restart, which {', '.join(saved)} may count", "remove eval_on_start"
     if args.dataloader_num_workers and args.dataloader_persistent_workers:
@@ -124,15 +146,11 @@ def _differences(args: Any, state: Any) -> Iterator[tuple[str, str]]:
         if getattr(args, name, None):
             yield f"Weir has not verified what a checkpoint restores with {name}", "check your script with 'weir drill'"
 
-    by_epoch = 'set save_strategy="epoch"'
-    by_length = getattr(args, "train_sampling_strategy", "") == "group_by_length" or getattr(args, "group_by_length", False)
     if not (state.epoch or 0) % 1:
         if args.save_strategy == "steps" and args.eval_strategy == "epoch":
             yield "Trainer has skipped the evaluation that followed its checkpoint", "give save_strategy and eval_strategy the same value"
     elif args.ignore_data_skip:
         yield "Trainer has resumed within an epoch, and starts it over", "remove ignore_data_skip"
-    elif by_length or not args.accelerator_config.use_seedable_sampler:
-        yield "Trainer has resumed within an epoch, where its sampler draws another order", by_epoch
-    else:
+    elif not _reshuffles(args):
         cause = "Trainer has resumed within an epoch, where it does not repeat the random numbers that a dataset or collator draws"
-        yield cause, f"if yours draws any, {by_epoch}"
+        yield cause, f"if yours draws any, {_BY_EPOCH}"

@@ -46,6 +46,7 @@ class Plan(TypedDict, total=False):
     audit: bool  # All ranks have edition 7: checkpoints of format 2, and bounded votes.
     scores: bool  # All ranks have edition 8: metrics describe the saved model, and TensorBoard writers are kept apart.
     guarded: bool  # All ranks have edition 8: they share what their audits cannot read, and rotate Trainer's checkpoints.
+    strict: bool  # All ranks have edition 9: lost state stops the script, hidden directories are saved, and the best model counts.
     unrestorable: bool  # The script has started over, because it could not continue from its checkpoint.
     outputs: list[str]  # with scores, the paths and patterns of the files that the command outputs
     numbering: int  # With 2, get_state_dict's update is no step, a DeepSpeed update is one, and spawned processes seed `random`.
@@ -71,6 +72,10 @@ def plan() -> Plan:
 def directory() -> Path:
     """Return the directory in which the command was started."""
     return Path(plan()["directory"]).resolve()
+
+
+nondeterminism: set[str] = set()
+"""The known reasons for which the script may not repeat its bits, as clauses. With one, a differing replay does not stop it."""
 
 
 @functools.cache

@@ -63,4 +63,5 @@ def select_kernel(kernel: object, *_: object, **__: object) -> None:
         else:
             os.environ.pop(_VARIABLE, None)
     if os.environ.get(_VARIABLE) != "1":
+        agent.nondeterminism.add("its flash attention is not deterministic")
         agent.warn(f"flash attention is not deterministic, so a restart can change the result; set {_VARIABLE}=1 if the kernel supports it")

@@ -9,14 +9,13 @@ from dataclasses import dataclass, field
 from types import FrameType
 from typing import Any, Protocol
 
-from weir.reproducible import agent, devices, hooks, passes, renames, scopes
+from weir.reproducible import agent, devices, hooks, parts, passes, renames, scopes
 from weir.reproducible.audit.changes import Change
 from weir.reproducible.audit.compare import ORDER
 from weir.reproducible.audit.record import Audit, Findings, counting_wrappers
 from weir.reproducible.failures import UnsavableState
 from weir.reproducible.loaders import persistent
 from weir.reproducible.outputs import Outputs, restore_files
-from weir.reproducible.parts import is_stateful
 from weir.reproducible.position import Position
 from weir.reproducible.ranks import Ranks
 from weir.reproducible.records import Checkpoint
@@ -172,7 +171,7 @@ class AuditedContents:
     def audit(self, saved: Checkpoint) -> Findings:
         lost, unknown = self._audit.examine(saved["audit"], self._sources().positioned, self._match_names(saved))
         lost = [_DATA_ORDER if path == ORDER else path for path in lost]
-        return Findings(lost + self._lost + sorted(saved["lost_in_workers"] | persistent.lost), unknown)
+        return Findings(lost + self._lost + sorted(saved["lost_in_workers"] | persistent.lost | parts.lost), unknown)
 
     def objects(self) -> list[object]:
         """Return the objects that the script reached at the loop's entry."""
@@ -184,8 +183,8 @@ class AuditedContents:
 
     def missing_parts(self, saved: Checkpoint) -> list[str]:
         """Return the lost state that `changes` cannot see: a framework's part, such as a callback, or a variable of the loop."""
-        parts = [name.removeprefix(_ATTRIBUTES) for name in self._state.missing_roots(saved["state"]) if name.startswith(_ATTRIBUTES)]
-        return [*parts, *self._audit.abandoned_variables(saved["audit"])]
+        missing = [name.removeprefix(_ATTRIBUTES) for name in self._state.missing_roots(saved["state"]) if name.startswith(_ATTRIBUTES)]
+        return [*missing, *self._audit.abandoned_variables(saved["audit"])]
 
     def keep_settings(self, saved: Checkpoint) -> None:
         """After a restore, bring back the settings of a framework's parts, such as the patience of a callback."""
@@ -198,7 +197,7 @@ class AuditedContents:
         unsaved = list(dict.fromkeys([*(path for path in changed if not path.startswith(_SOURCE)), *self._state.unreadable(kept)]))
         if unsaved:
             agent.warn(
-                f"checkpoints cannot hold {', '.join(agent.abridged(unsaved))}, so a restart may have to start over; see {_REFERENCE}"
+                f"checkpoints cannot hold {', '.join(agent.abridged(unsaved))}, so a restart may start over or fail; see {_REFERENCE}"
             )
         unreadable = [*self._audit.unreadable(saved["audit"]), *(saved["audit"].installed or ())]
         if unknown := [path for path in unreadable if path not in unsaved]:
@@ -218,7 +217,7 @@ class AuditedContents:
 
     def _sources(self) -> Sources:
         innermost = self._loops[-1]
-        positioned = filter(is_stateful, innermost.components() if innermost.has_own_position else ())
+        positioned = filter(parts.is_stateful, innermost.components() if innermost.has_own_position else ())
         return Sources({id(component) for loop in self._loops for component in loop.components()}, set(map(id, positioned)))
 
     def _scopes(self) -> dict[str, scopes.Scope]:

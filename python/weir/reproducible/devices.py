@@ -21,6 +21,7 @@ def warn_of_hidden_state(modules: Mapping[str, torch.nn.Module]) -> None:
     for path, module in modules.items():
         has_dropout = isinstance(module, torch.nn.RNNBase) and module.dropout > 0 and module.num_layers > 1
         if has_dropout and torch.backends.cudnn.enabled and any(parameter.is_cuda for parameter in module.parameters()):
+            agent.nondeterminism.add("cuDNN keeps the dropout state of an RNN to itself")
             agent.warn(
                 f"cuDNN keeps the dropout state of {path.removeprefix('__main__.')} to itself, so a restart can change the result; "
                 "use single layers with torch.nn.Dropout between them"

@@ -33,7 +33,6 @@ class _Pending:
 
 _pending = _Pending()
 _last_optimizer: Callable[[], Optimizer | None] = lambda: None  # noqa: E731  # a weak reference
-_timing_settings: set[str] = set()  # those that make the result depend on timing
 
 uses_deepspeed = False
 
@@ -42,13 +41,6 @@ def applied_gradients() -> set[int]:
     """Return the ids of the parameters of the last update, unless a backward pass has followed it."""
     optimizer = None if _pending.has_gradients else _last_optimizer()
     return {id(parameter) for group in optimizer.param_groups for parameter in group["params"]} if optimizer else set()
-
-
-def nondeterminism() -> str:
-    """Return why the script is known not to repeat its steps, or ""."""
-    if gpu.nondeterministic:
-        return "it uses an operation without a deterministic algorithm"
-    return f"it is not deterministic with {min(_timing_settings)}" if _timing_settings else ""
 
 
 def is_accumulating() -> bool:
@@ -150,7 +142,7 @@ def _begin_update(optimizer: Optimizer) -> journal.Journal | None:
 
 def _check_settings() -> None:
     if torch.backends.cudnn.benchmark and torch.cuda.is_initialized():
-        _timing_settings.add("cudnn.benchmark")
+        agent.nondeterminism.add("it is not deterministic with cudnn.benchmark")
         agent.warn("cudnn.benchmark selects algorithms by timing, so a restart can change the result; remove that setting")
 
 
@@ -311,5 +303,5 @@ def _in_fixed_order(parameters: set[torch.Tensor]) -> list[torch.Tensor]:
 
 def _check_loader(loader: DataLoader[Any]) -> None:
     if loader.num_workers > 1 and not getattr(loader, "in_order", True):
-        _timing_settings.add("in_order=False")
+        agent.nondeterminism.add("it is not deterministic with in_order=False")
         agent.warn("with in_order=False, the order of batches depends on timing, so the result is not reproducible; remove that setting")

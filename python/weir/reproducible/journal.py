@@ -15,6 +15,7 @@ import math
 import multiprocessing.util
 import os
 import time
+import zlib
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple, TextIO
@@ -71,6 +72,7 @@ class Journal:
         paused: Whether updates are ignored, because the script is on its way to the position of its checkpoint.
         is_updating: Whether an update has begun, and not yet ended.
         is_located: Whether `step` is known. A script that resumes by its own code is located at its first update.
+        is_loss_finite: Whether the last loss that rank 0 has written was finite.
         optimizers: The ids of the optimizers that have updated since the set was last cleared.
     """
 
@@ -83,7 +85,7 @@ class Journal:
         self._weight_bytes = 0  # of the largest optimizer
         self._num_primings = 0
         self._is_joining = False
-        self._was_loss_finite = True
+        self.is_loss_finite = True
         self._rank = rank
         self._file = file
         self._process = os.getpid()
@@ -96,6 +98,11 @@ class Journal:
     def state_bytes(self) -> int:
         """Estimate the size of this rank's checkpoint."""
         return _STATE_PER_WEIGHT * self._weight_bytes
+
+    def note_peers(self, gather: Callable[[str], Sequence[str]]) -> None:
+        """Record the platforms of all ranks, because each of them affects the weights of this one."""
+        platforms = gather(self._conditions["platform"])
+        self._conditions["peers"] = f"{zlib.crc32(json.dumps(platforms).encode()):x}"
 
     def count_from_start(self) -> None:
         """Note that the script does not resume by its own code, so that every update so far was a step."""
@@ -171,7 +178,7 @@ class Journal:
             agent.warn(f"the restore lacks {', '.join(lost)}")
 
     def record_refusal(self, reason: str) -> None:
-        """Pass the agent the reason why no start of a fork can continue from its checkpoint."""
+        """Pass the agent the reason why the step must fail without a restart."""
         self._file.write(json.dumps({"refusal": reason}, ensure_ascii=False) + "\n")
         self._file.flush()
 
@@ -208,6 +215,8 @@ class Journal:
 
     def _write(self) -> None:
         steps, self._unwritten = self._unwritten, []
+        if reason := nondeterminism():
+            self._conditions["nondeterminism"] = reason
         for step in steps:
             if "weights" not in step.fingerprints:  # Its update has raised an exception.
                 continue
@@ -227,10 +236,10 @@ class Journal:
         is_finite = math.isfinite(loss)
         is_due = step.number % (step.number // _DENSE_LOSS_STEPS + 1) == 0
         if agent.plan().get("scores"):
-            is_due |= is_finite != self._was_loss_finite  # The last value must show whether training has diverged.
+            is_due |= is_finite != self.is_loss_finite  # The last value must show whether training has diverged.
         elif not is_finite:
             return
-        self._was_loss_finite = is_finite
+        self.is_loss_finite = is_finite
         if is_due:
             task.reported_names.add(LOSS)
             task.write_point(step.number, {LOSS: loss})
@@ -258,6 +267,13 @@ def current() -> Journal | None:
 def existing() -> Journal | None:
     """Return the journal if this process has begun to train. Unlike `current`, it never claims the rank's journal."""
     return current() if current.cache_info().currsize else None
+
+
+def nondeterminism() -> str:
+    """Return why the script is known not to repeat its steps, or ""."""
+    if gpu.nondeterministic:
+        return "it uses an operation without a deterministic algorithm"
+    return min(agent.nondeterminism, default="")
 
 
 def _trained(optimizer: torch.optim.Optimizer) -> list[torch.Tensor]:

@@ -14,11 +14,14 @@ import torch
 from torch.nn.modules.lazy import LazyModuleMixin
 
 from weir._task import randomness
-from weir.reproducible import agent, fingerprint, tensors
+from weir.reproducible import fingerprint, tensors
 from weir.reproducible.failures import UnsavableState
 from weir.reproducible.tensors import Composition, assign, parts_of
 
 Name = TypeVar("Name")
+
+lost: set[str] = set()
+"""What a restore has found to be lost. The audit covers only what the loop has changed, so it adds these."""
 
 
 class Stateful(Protocol):
@@ -88,7 +91,7 @@ class Layer:
             if not isinstance(values, int):
                 assign(parameters[name], values, saved.get("recomposed", {}).get(name))
             elif values != _fingerprint(parameters[name]):
-                agent.warn("frozen weights have other values after the restart; load a pinned revision, or set a seed")
+                lost.add("its frozen weights (load a pinned revision, or set a seed)")
             parameters[name].requires_grad = requires_grad
         buffers = dict(self._module.named_buffers(recurse=False))
         for name, values in saved["buffers"].items():

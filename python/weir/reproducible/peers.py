@@ -68,7 +68,7 @@ def attach(module: DistributedDataParallel) -> None:
     """Apply `weir.ordered` at a module's first forward pass, by which time the script has registered any hook of its own."""
     global has_uneven_inputs
     if obstacle := libraries.obstacle("PyTorch", torch.__version__, libraries.TORCH_DDP, module):
-        agent.warn(f"ranks are not compared, and a restart of three or more can change the rounding, because {obstacle}")
+        _note_unordered(obstacle)
         return
     has_uneven_inputs |= module._join_config.enable
     if module in _seen:
@@ -79,11 +79,16 @@ def attach(module: DistributedDataParallel) -> None:
             raise ValueError("the module uses join; give all ranks the same number of batches")
         reducer = reduction.reducer_of(module)
     except ValueError as error:
-        reason = str(error).removeprefix("weir.ordered: ")
-        agent.warn(f"ranks are not compared, and a restart of three or more can change the rounding, because {reason}")
+        _note_unordered(str(error).removeprefix("weir.ordered: "))
         return
     _replicas[module] = _Replica(module)
     reducer.on_first_bucket = _replicas[module].exchange
+
+
+def _note_unordered(reason: str) -> None:
+    agent.warn(f"ranks are not compared, and a restart of three or more can change the rounding, because {reason}")
+    if dist.get_world_size() > 2:  # A sum of two has no order.
+        agent.nondeterminism.add("its gradient sums are not ordered")
 
 
 def fingerprints(optimizer: torch.optim.Optimizer, parameters: Sequence[torch.Tensor], step: int) -> list[torch.Tensor]:

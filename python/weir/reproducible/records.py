@@ -60,5 +60,6 @@ class Checkpoint(TypedDict, total=False):
     names: renames.Names
     pending_loss: torch.Tensor | None  # only if a backward pass has followed the last update
     # These are from edition 8 on.
-    scores: dict[str, list[tuple[Weights, int, float]]]
+    scores: dict[str, list[tuple[Weights, int, float] | tuple[Weights, int, float, int]]]
     shared_tags: dict[str, list[str]]
+    model_saves: dict[str, int]  # scores.saves

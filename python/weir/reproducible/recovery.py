@@ -103,6 +103,8 @@ class Recovery:
         self.phase = Phase.REPEATING if restored else self._training_phase()
         if self._header.ranks != self._ranks.size:
             raise RestoreError(f"it has {self._header.ranks} ranks, and the script now has {self._ranks.size}; use a fixed number")
+        if self._ranks.size > 1 and agent.plan().get("strict"):
+            record.note_peers(self._ranks.gather)
         record.count_from_start()
         commits.enable()
         if self.phase is not Phase.SAVING:
@@ -213,6 +215,9 @@ class Recovery:
         else:
             agent.warn("the script failed or left its loop before it had reached its checkpoint; run the same loops at every start")
             lost, is_unusable, is_own_failure = "the position of its loop", is_cautious and self._is_unusable(None), False
+        may_be_transient = not isinstance(error, Exception) or failures.is_transient(error)
+        if agent.plan().get("strict") and may_be_transient and not is_unusable:
+            return  # Nothing was trained, and a report would stop a script that another restart may restore.
         if self._format.reports_restores and (is_own_failure or self._ranks.size == 1 or is_cautious):
             seconds, obstacle = self.saved["seconds"], self.saved["obstacle"]
             self.journal.record_restore(journal.Restore(self._header.step, seconds, obstacle, [lost], unusable=is_unusable))
@@ -264,6 +269,7 @@ class Recovery:
         self.journal.step = self._header.step
         self.journal.paused = False
         scores.load_state_dict(self.saved.get("scores", {}))
+        scores.saves.update(self.saved.get("model_saves", {}))
         writers.load_state_dict(self.saved.get("shared_tags", {}))
         if "pending_loss" in self.saved:
             hooks.continue_accumulating(self.saved["pending_loss"])
@@ -421,17 +427,23 @@ class Recovery:
             self._await_upload(through_failures=True)
         self._interval.restart(step, time.monotonic())
 
+    def _obstacle_to_starting_over(self) -> str:
+        """Return why starting over is unsafe or useless, or "". Other bits are no reason if the alternative is to stop."""
+        nondeterminism = "" if agent.plan().get("strict") else journal.nondeterminism()
+        return self._earlier_obstacle or nondeterminism or self._writes.obstacle()
+
     def _capture(self, unfinished: list[str]) -> Checkpoint:
         saved = Checkpoint(
             loops=[SavedLoop(number=loop.number, position=loop.position.state_dict(), driver=loop.describe()) for loop in self.loops],
             seconds=time.monotonic() - self._began_at,
-            obstacle=self._earlier_obstacle or hooks.nondeterminism() or self._writes.obstacle(),
+            obstacle=self._obstacle_to_starting_over(),
             unfinished=unfinished,
         )
         if hooks.is_accumulating():
             saved["pending_loss"] = hooks.pending_loss()
         if agent.plan().get("scores"):
             saved["scores"], saved["shared_tags"] = scores.state_dict(), writers.state_dict()
+            saved["model_saves"] = dict(scores.saves)
         self.contents.capture(saved, self.journal.optimizers)
         self._storage.add_catalog(self.contents.catalog(saved))
         return saved

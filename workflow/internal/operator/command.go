@@ -35,6 +35,8 @@ type CommandConfig struct {
 	RankFiles string `json:"rank_files,omitempty"`
 	// Reproducible makes the agent verify and resume a PyTorch script. It implies SharedCheckpoints.
 	Reproducible bool `json:"reproducible,omitempty"`
+	// AcceptLostState lets a script continue after a restore that has lost state.
+	AcceptLostState bool `json:"accept_lost_state,omitempty"`
 	// InstructionSet pins the kernels of a reproducible command. If it is empty, the libraries choose.
 	InstructionSet string `json:"instruction_set,omitempty"`
 	// Fork is the history of a forked script, or nil.
@@ -67,7 +69,7 @@ var _ = register(Operator{
 		Setting{Name: "processes", Since: edition.Placement, Early: true, Type: Type{Kind: Elastic, Range: Between(1, 4096), RangeSince: edition.GangRecovery}, Doc: "Number of processes to run together (gang scheduling), on one or more nodes. They find each other through RANK, WORLD_SIZE, MASTER_ADDR and MASTER_PORT, as torch.distributed expects. They start together; if one is lost, all restart from the last checkpoint. Outputs and files are taken from rank 0, with the shards of all ranks; see 'rank_files'. A range such as 2..8 makes the gang elastic: it starts with as many processes as fit, and changes its size by restarting from its checkpoint. See docs/guides/distributed-scripts.md."},
 		Setting{Name: "checkpoints", Since: edition.SharedCheckpoints, Early: true, Type: OneOf(SharedCheckpoints), Doc: "With 'shared', $WEIR_CHECKPOINTS is one directory for all processes on a node, at the same path on every node and start. A checkpoint has all files of all nodes, and Weir deletes none of them. Use it for Hugging Face Trainer, Lightning, Accelerate and FSDP. Default: each process has its own directory, and only the newest entry of rank 0 is stored."},
 		rankFilesSetting,
-		reproducibleSetting, startOverSetting, instructionSetSetting, commandForkSetting,
+		reproducibleSetting, startOverSetting, acceptLostStateSetting, instructionSetSetting, commandForkSetting,
 		Setting{Name: "stall", Since: edition.GangRecovery, Early: true, Type: Type{Kind: Duration, Range: Between(1000, 30*24*3_600_000)}, Doc: "Restart the command if none of its processes writes a metric, a log line or a checkpoint for this long, such as 10m. The run names the rank that differs from the others, with its stack. Each stall counts as a restart. Default: a gang that is idle for 10m is reported, but not restarted. See docs/guides/gang-recovery.md."},
 		Setting{Name: "sbatch", Since: edition.Placement, Early: true, Type: Type{Kind: Boolean}, Doc: "Run the program as a Slurm batch script, whose path is relative to the workflow file. Its #SBATCH directives set the step's nodes, resources and time limit, unless the step sets them. The script receives the SLURM_* variables and starts its tasks with srun. See docs/guides/slurm.md."},
 	),

@@ -29,8 +29,14 @@ var reproducibleSetting = Setting{
 
 var startOverSetting = Setting{
 	Name: "start_over_within", Since: edition.AuditedScripts, Early: true, Type: Type{Kind: Duration, Range: Between(0, 30*24*3_600_000)},
-	Doc: "After an incomplete restore or a differing replay, a reproducible script starts over once if the steps up to its checkpoint " +
-		"took less than this. Otherwise it continues, and the run is marked as not exact. With 0, it never starts over. Default: 10m.",
+	Doc: "After a restore that has lost state, a reproducible script starts over once if the steps up to its checkpoint " +
+		"took less than this. Otherwise it fails, and keeps its checkpoint. With 0, it never starts over. Default: 10m.",
+}
+
+var acceptLostStateSetting = Setting{
+	Name: "accept_lost_state", Since: edition.LostState, Early: true, Type: Type{Kind: Boolean},
+	Doc: "Continue instead of failing if a restore has lost state, such as the position in the data, and the script does not start over. " +
+		"The run of a reproducible script is then marked as not exact. A retry that adds this setting keeps the checkpoint.",
 }
 
 var commandForkSetting = func() Setting {

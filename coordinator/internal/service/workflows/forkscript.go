@@ -40,6 +40,10 @@ func (c *call) planScriptFork(
 	if settings.Last, err = journal.Of(c.Blobs(), origin, job).LastStep(ctx); err != nil {
 		return nil, err
 	}
+	refusesLoss := edition.Edition(origin.Edition).Has(edition.LostState) && !exact.AcceptsLostState(trunk.Config)
+	if loss := exact.UnsettledLoss(trunk); loss != nil && refusesLoss { // The later steps ran without that state.
+		settings.Last = min(settings.Last, exact.FirstAffectedStep(loss)-1)
+	}
 	end := settings.Last
 	if fork.IsRejected(parent, trunk) {
 		end, settings.HasNewCode = parent.Fork.At, true

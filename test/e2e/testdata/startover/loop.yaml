@@ -12,3 +12,4 @@ steps:
       processes: 1
       reproducible: true
       start_over_within: 1s
+      accept_lost_state: true

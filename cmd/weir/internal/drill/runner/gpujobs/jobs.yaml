@@ -52,6 +52,7 @@ steps:
       processes: 1
       reproducible: true
       start_over_within: 0s # Starting over would hide a faulty restore.
+      accept_lost_state: true
       stall: 4m
       environment: {WEIR_CHECKPOINT_EVERY: "4"}
 
@@ -64,5 +65,6 @@ steps:
       code: .
       reproducible: true
       start_over_within: 0s
+      accept_lost_state: true
       stall: 4m
       environment: {WEIR_CHECKPOINT_EVERY: "4"}
