@@ -1,6 +1,7 @@
 package workflow
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -279,7 +280,7 @@ func runTimeoutReason(run *weirv1.Run) string {
 // settleChildren ends step i, or starts its next round of halving, once all its child runs have ended.
 func (p *planner) settleChildren(i int) bool {
 	step := p.run.Steps[i]
-	if problem := loopProblem(step.Children); problem != "" {
+	if problem := cmp.Or(loopProblem(step.Children), rankingProblem(p.run, step.Children)); problem != "" {
 		return p.fail(i, problem)
 	}
 	if step.Children.Pages != nil {
@@ -360,6 +361,9 @@ func (p *planner) queue(i int, failed bool) bool {
 	step := p.run.Steps[i]
 	var missing *missingValueError
 	if step.When != "" {
+		if problem := conditionProblem(p.run, step); problem != "" {
+			return p.fail(i, problem)
+		}
 		holds, explanation, err := expression.EvaluateCondition(step.When, failed, inlineValues{p})
 		if nonFinite, ok := errors.AsType[*expression.NonFiniteError](err); ok && p.run.GetLogFormat() >= nonFiniteFormat {
 			err = errors.New(nonFinite.Advice)
@@ -381,6 +385,9 @@ func (p *planner) queue(i int, failed bool) bool {
 	config, err := resolveConfig(p.run, step, p.lookup)
 	if errors.As(err, &missing) {
 		return p.skip(i, missing.Error())
+	}
+	if problem := exportProblem(p.run, step, config); problem != "" {
+		return p.fail(i, problem)
 	}
 	if err == nil && isLargeLoop(p.run, step.Children, config) {
 		return p.transition(i, weirv1.StepState_STEP_STATE_QUEUED, openLargeLoop(step.Children, config))

@@ -99,6 +99,7 @@ func Report(step *weirv1.Step, row *weirv1.Child, run *weirv1.Run) {
 			delete(row.Outputs, step.Children.Score)
 			row.Reason = err.Error()
 		}
+		reportDoubt(step.Children, row, run)
 	} else if run.Failure != nil {
 		row.Reason = run.Failure.Message
 		if run.Failure.Step != "" {

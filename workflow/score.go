@@ -207,10 +207,12 @@ func ScoreWarnings(sweep *weirv1.Children, trial *weirv1.Run) (warnings []string
 	case function != "" && summary == nil && exists:
 		warnings = append(warnings, fmt.Sprintf("'best': %q has no curve in a finished trial; log it with weir.report, or remove %s()", name, function))
 	case function == "" && step.Outputs[name] != "": // The output hides the metric.
-	case len(summary.GetSeries()) > 0:
+	case len(summary.GetSeries()) > 0 && !refusesDoubtfulScores(trial): // Otherwise the sweep fails.
 		warnings = append(warnings, "'best': "+describeSharedTag(name, summary))
+	case function != "" && summary.GetOrigin() == weirv1.MetricOrigin_METRIC_ORIGIN_OTHER_WEIGHTS && refusesDoubtfulScores(trial):
+		warnings = append(warnings, "'best': "+describeOtherWeights("a trial", name))
 	}
-	if prune := sweep.GetSearch().GetPruning(); prune != nil {
+	if prune := sweep.GetSearch().GetPruning(); prune != nil && !refusesDoubtfulScores(trial) {
 		pruned, _ := findStep(trial, prune.Step) // Compile has checked it.
 		if summary := pruned.GetMetricSummaries()[prune.Metric]; len(summary.GetSeries()) > 0 {
 			warnings = append(warnings, "'prune': "+describeSharedTag(prune.Metric, summary))
@@ -239,14 +241,22 @@ func MetricWarnings(run *weirv1.Run, step *weirv1.Step) (warnings []string) {
 func isReferenced(run *weirv1.Run, step, name string) bool {
 	var sources []string
 	for _, other := range run.Steps {
-		sources = append(sources, other.When, other.Config)
+		sources = append(sources, other.Config)
+		if !refusesDoubtfulScores(run) { // Otherwise the condition fails.
+			sources = append(sources, other.When)
+		}
 	}
 	for _, result := range sortedKeys(run.Results) {
 		sources = append(sources, run.Results[result])
 	}
+	return mentions(strings.Join(sources, "\n"), step, name)
+}
+
+// mentions is isReferenced for one expression or setting.
+func mentions(source, step, name string) bool {
 	quoted := regexp.QuoteMeta(name)
 	pattern, err := regexp.Compile(`\bsteps(\.|\[.)` + regexp.QuoteMeta(step) + `(.\])?(\.` + quoted + `($|[^\w/-])|\[.` + quoted + `.\])`)
-	return err == nil && pattern.MatchString(strings.Join(sources, "\n"))
+	return err == nil && pattern.MatchString(source)
 }
 
 func describeSharedTag(tag string, summary *weirv1.MetricSummary) string {

@@ -62,6 +62,7 @@ const writersSweep = workflowHead + `steps:
   trial:
     each: [{fit: 0.125, holdout: 3}, {fit: 0.25, holdout: 0.5}]
     best: lowest %s
+    at_most: 1
     operator: command
     cache: true
     with: {command: [python3, writers.py, "${each.fit}", "${each.holdout}"], reproducible: true}
@@ -71,17 +72,17 @@ func TestPythonTensorBoardWritersGetTheirOwnMetrics(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, hubEnvironment(t, python.With(t, "torch", "tensorboard"))...)
 	spec := specBesideTrials(t)
-	const warning = `"error" mixes the values of several TensorBoard writers; use one of their own metrics: fit/error, holdout/error`
-	c.mustExit(t, true, "submit --watch "+writeTestFile(t, spec, fmt.Sprintf(writersSweep, "error")), warning)
+	const problem = `"error" mixes the values of several TensorBoard writers; use one of their own metrics: fit/error, holdout/error`
+	c.mustExit(t, false, "submit --watch "+writeTestFile(t, spec, fmt.Sprintf(writersSweep, "error")), problem)
 	c.mustExit(t, true, "run show 2", "trial.fit/error 0.125", "trial.holdout/error 3", "a mix of fit/error and holdout/error", "trial.rate 0.1")
 
 	c.mustExit(t, true, "submit --watch "+writeTestFile(t, spec, fmt.Sprintf(writersSweep, "holdout/error")))
-	if shown := c.outputOrFail(t, "run", "show", "4"); !strings.Contains(shown, "best holdout/error 0.5") || strings.Contains(shown, "mixes") {
+	if shown := c.outputOrFail(t, "run", "show", "last"); !strings.Contains(shown, "best holdout/error 0.5") || strings.Contains(shown, "mixes") {
 		t.Errorf("want the second trial to win without a warning:\n%s", shown)
 	}
 	// The first writer has logged 0 before the second one used the tag.
 	c.mustExit(t, true, "submit --watch "+writeTestFile(t, spec, fmt.Sprintf(writersSweep, "min(fit/error)")))
-	c.mustExit(t, true, "run show 7", "best min(fit/error) 0:")
+	c.mustExit(t, true, "run show last", "best min(fit/error) 0:")
 }
 
 // sweepCase is a sweep over testdata/scores/fit.py.
@@ -127,7 +128,7 @@ func (s sweepCase) isRecognized() bool {
 	if s.isPlain {
 		return s.framework == "trainer" || s.keeps == "last"
 	}
-	return s.keeps != "both" && s.keeps != "unevaluated" && s.keeps != "untrained"
+	return s.keeps != "unevaluated" && s.keeps != "untrained"
 }
 
 func generateSweep(seed uint64, index int) sweepCase {
@@ -182,7 +183,8 @@ type sweepOutcome struct {
 	warnings       []string
 }
 
-func (c *cluster) runSweep(t *testing.T, s sweepCase) sweepOutcome {
+// writeSweep returns the workflow file of a sweep, whose trials record their kills in dir.
+func writeSweep(t *testing.T, s sweepCase, dir string) string {
 	t.Helper()
 	for i := range s.trials {
 		s.trials[i].Number = i
@@ -191,13 +193,18 @@ func (c *cluster) runSweep(t *testing.T, s sweepCase) sweepOutcome {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir := t.TempDir()
 	mode := "reproducible: true"
 	if s.isPlain {
 		mode = "checkpoints: shared"
 	}
 	text := fmt.Sprintf(checkedSweep, each, s.score, s.framework, s.keeps, dir, mode)
-	run := c.mustSucceed(t, writeTestFile(t, specBesideTrials(t), text))
+	return writeTestFile(t, specBesideTrials(t), text)
+}
+
+func (c *cluster) runSweep(t *testing.T, s sweepCase) sweepOutcome {
+	t.Helper()
+	dir := t.TempDir()
+	run := c.mustSucceed(t, writeSweep(t, s, dir))
 	var shown struct {
 		Outputs struct {
 			Winner         int
@@ -208,10 +215,13 @@ func (c *cluster) runSweep(t *testing.T, s sweepCase) sweepOutcome {
 	if err := json.Unmarshal([]byte(c.outputOrFail(t, "run", "show", run.ID, "-o", "json")), &shown); err != nil {
 		t.Fatal(err)
 	}
-	if len(shown.Outputs.Losses) != len(s.trials) || slices.Contains(shown.Outputs.Losses, nil) {
-		t.Fatalf("not every trial was evaluated:\n%s", c.outputOrFail(t, "run", "show", run.ID))
+	if len(shown.Outputs.Losses) != len(s.trials) {
+		t.Fatalf("not every trial has run:\n%s", c.outputOrFail(t, "run", "show", run.ID))
 	}
-	for _, trial := range s.trials {
+	for i, trial := range s.trials {
+		if shown.Outputs.Losses[i] == nil && trial.NaNAt == 0 { // A trial that has saved NaN weights fails.
+			t.Errorf("trial %+v was not evaluated:\n%s", trial, c.outputOrFail(t, "run", "show", run.ID))
+		}
 		if killed, _ := filepath.Glob(filepath.Join(dir, strconv.Itoa(trial.Number))); (trial.KillAt > 0) != (len(killed) > 0) {
 			t.Errorf("trial %+v: the kill did not follow the plan", trial)
 		}
@@ -230,10 +240,15 @@ func numbersOrNaN(values []any) (numbers []float64) {
 	return numbers
 }
 
-// checkSweep runs a sweep, and checks that its winner has the best saved model, or that a warning says why it may not.
+// checkSweep runs a sweep, and checks that its winner has the best saved model. If Weir knows that it may not, the sweep
+// must fail, unless it ranks by curves. A warning is enough in the other cases.
 func (c *cluster) checkSweep(t *testing.T, s sweepCase) sweepOutcome {
 	t.Helper()
 	const tolerance = 1e-4 // The two evaluations add float32 values in different orders.
+	if !s.isPlain && !s.isRecognized() && s.score == "fit.eval_loss" {
+		c.mustExit(t, false, "submit --watch "+writeSweep(t, s, t.TempDir()), "cannot be ranked: step fit saved other weights")
+		return sweepOutcome{}
+	}
 	o := c.runSweep(t, s)
 	t.Logf("%+v: %+v", s, o)
 	isBest := !math.IsNaN(o.losses[o.winner]) && !slices.ContainsFunc(o.losses, func(loss float64) bool { return loss < o.losses[o.winner]-tolerance })
@@ -263,14 +278,28 @@ func TestPythonRestoredBestModelWinsItsSweep(t *testing.T) {
 	c.mustExit(t, true, "run show 3", "of the saved model")
 }
 
-func TestPythonScoreOfAnotherModelWarns(t *testing.T) {
+func TestPythonSweepRanksTheBestOfSeveralModelsOrFails(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, hubEnvironment(t, python.With(t, "transformers", "accelerate"))...)
-	trials := []trialCase{{Rate: overfittingRate}}
-	c.checkSweep(t, sweepCase{framework: "loop", keeps: "both", score: "fit.eval_loss", trials: trials})
-	c.mustExit(t, true, "run show 1", "run 2 saved other weights")
-	c.mustExit(t, true, "run show 2", "several models", "out/best.pt and out/last.pt")
-	c.checkSweep(t, sweepCase{framework: "trainer", keeps: "untrained", score: "fit.eval_loss", trials: trials})
+	c := newCluster(t, hubEnvironment(t, python.With(t, "torch", "safetensors"))...)
+	trials := []trialCase{{Rate: slowRate}, {Rate: overfittingRate}}
+	if o := c.checkSweep(t, sweepCase{framework: "loop", keeps: "both", score: "fit.eval_loss", trials: trials}); o.winner != 1 || len(o.warnings) > 0 {
+		t.Errorf("want the overfitting trial to win without a warning, got %+v", o)
+	}
+	c.mustExit(t, true, "run show 3 -o json", "unscored_models", "out/last.pt")
+	c.checkSweep(t, sweepCase{framework: "loop", keeps: "unevaluated", score: "fit.eval_loss", trials: trials[:1]})
+}
+
+func TestPythonScoreOfUnchangedWeightsIsThatOfTheirSave(t *testing.T) {
+	t.Parallel()
+	c := newCluster(t, hubEnvironment(t, python.With(t, "torch"))...)
+	const text = workflowHead + `steps:
+  fit:
+    operator: command
+    resources: {memory: 1GiB}
+    with: {command: [python3, plateau.py, "0.5", "0.75", "0.25"], reproducible: true, files: {model: .}}
+`
+	c.mustSucceed(t, writeTestFile(t, specBesideTrials(t), text))
+	c.mustExit(t, true, "run show 1", "0.75, of the saved model")
 }
 
 func TestPythonDivergedTrialNeverWins(t *testing.T) {
@@ -281,6 +310,10 @@ func TestPythonDivergedTrialNeverWins(t *testing.T) {
 		t.Errorf("the trial that diverged has won: %+v", o)
 	}
 	c.mustExit(t, true, "run show 2", "fit.step_loss NaN")
+	if o := c.checkSweep(t, sweepCase{framework: "loop", keeps: "last", score: "fit.eval_loss", trials: trials}); o.winner != 1 {
+		t.Errorf("the trial that saved NaN weights has won: %+v", o)
+	}
+	c.mustExit(t, true, "run show 5", "failed", "training has diverged, and the weights in out/last.pt are NaN")
 }
 
 func TestPythonGeneratedSweeps(t *testing.T) {

@@ -70,16 +70,18 @@ func mainMetrics(run *weirv1.Run, metrics map[string]float64) []string {
 			return []string{name}
 		}
 	}
+	isDoubtful := make(map[string]bool)
 	isReported := make(map[string]int) // Within a group, such a metric follows the outputs and the run's own MLflow metrics.
 	for _, step := range run.GetSteps() {
 		for name := range reportedMetrics(step) {
 			isReported[name] = 1
+			isDoubtful[name] = workflow.IsDoubtful(run, step, strings.TrimPrefix(name, step.Name+"."))
 		}
 	}
 	main, bestKey := []string(nil), []int(nil)
 	for _, name := range slices.Sorted(maps.Keys(metrics)) {
 		baseName := withoutStep(run, name)
-		if isCount(name) || isEvaluatedR2(run, name) || (nonResultPattern().MatchString(baseName) && !IsScore(baseName)) {
+		if isCount(name) || isDoubtful[name] || isEvaluatedR2(run, name) || (nonResultPattern().MatchString(baseName) && !IsScore(baseName)) {
 			continue
 		}
 		if isReported[name] > 0 && (baseName == "step_loss" || identifyMetric(baseName) == "") { // The loss of one batch is noise.

@@ -3,6 +3,7 @@
 import math
 from pathlib import Path
 
+import pytest
 import torch
 from weir.reproducible import modelfiles
 
@@ -38,11 +39,27 @@ def test_a_model_hides_its_checkpoints(tmp_path):
     assert training.find(tmp_path, files).matches == {training.known[1]}
 
 
-def test_two_models_are_ambiguous(tmp_path):
+def test_equal_models_count_once(tmp_path):
     training = Training()
     files = {"best.pt": training.states[0], "copy.pt": training.states[0], "last.pt": training.states[2]}
     assert [model.matches for model in training.find_all(tmp_path, files)] == [{training.known[0]}, {training.known[2]}]
     assert training.find(tmp_path, {}, "best.*").matches == {training.known[0]}
+
+
+@pytest.mark.parametrize(
+    ("states", "selected"),
+    [
+        ({"best.pt": 0, "epoch-1.pt": 0, "epoch-2.pt": 1, "last.pt": 2}, "best.pt"),
+        ({"epoch=1.ckpt": 0, "last.ckpt": 2}, "epoch=1.ckpt"),
+        ({"best/model.pt": 0, "final/model.pt": 2}, "best/model.pt"),
+        ({"epoch-1.pt": 0, "epoch-2.pt": 1, "last.pt": 1}, None),
+        ({"best_loss.pt": 0, "best_accuracy.pt": 1}, None),
+    ],
+)
+def test_names_select_among_several_models(tmp_path, states, selected):
+    training = Training()
+    model = modelfiles.select(training.find_all(tmp_path, {name: training.states[i] for name, i in states.items()}))
+    assert (model and model.name) == selected
 
 
 def test_shards_form_one_model(tmp_path):

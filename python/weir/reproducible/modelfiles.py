@@ -56,9 +56,28 @@ def find_saved(directory: Path, outputs: Sequence[str], known: Collection[Weight
         if len(files) > _MAX_FILES:
             return []
         if models := list(_read_models(directory, files, known)):
-            return list({(model.matches, model.has_nan): model for model in models}.values())
+            models.sort(key=_preference)  # Among equal models, the preferred name remains.
+            return sorted({(model.matches, model.has_nan): model for model in models}.values(), key=lambda model: model.name)
         level, files = [path for path in level if not path.is_symlink()], []
     return []
+
+
+def select(models: Sequence[SavedModel]) -> SavedModel | None:
+    """Return the model that the script has kept as its result, or None if the names do not show that."""
+    highest = max(map(_preference, models))
+    preferred = [model for model in models if _preference(model) == highest]
+    return preferred[0] if len(preferred) == 1 else None
+
+
+def _preference(model: SavedModel) -> int:
+    """Rank a model above the others if it is named best, and below if it is named last. Its file's name comes first."""
+    for part in reversed(Path(model.name.lower()).parts):
+        words = re.findall(r"[a-z]+", part)
+        if "best" in words:
+            return 1
+        if "last" in words or "latest" in words:
+            return -1
+    return 0
 
 
 def _expand(directory: Path, output: str) -> list[str]:

@@ -16,7 +16,7 @@ import multiprocessing.util
 import os
 import weakref
 from collections.abc import Callable, Iterator, Mapping
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import torch
 
@@ -33,6 +33,7 @@ class _Value(NamedTuple):
     weights: modelfiles.Weights
     step: int
     value: float
+    update: int = 0  # the journal's step at that time
 
 
 class _History:
@@ -55,11 +56,41 @@ class _History:
 
 
 _histories: dict[str, _History] = {}
+saves: dict[str, int] = {}  # the journal's step at the last torch.save of each file, by its path in the work directory
+_diverged: set[modelfiles.Weights] = set()  # They identify the model's shapes.
 _optimizer: Callable[[], torch.optim.Optimizer | None] = lambda: None  # noqa: E731  # a weak reference
 
 
 def install() -> None:
     task.report_observers.append(record)
+    if agent.plan().get("strict"):
+        journal.step_observers.append(_note_divergence)
+        guard.call_before(torch, "save", _note_save, _COST)
+
+
+def _current_update() -> int:
+    steps = journal.existing()
+    return steps.step if steps else 0
+
+
+def _note_save(*arguments: object, **keywords: object) -> None:
+    file = arguments[1] if len(arguments) > 1 else keywords.get("f")
+    if isinstance(file, (str, os.PathLike)):
+        name = os.path.relpath(os.path.realpath(file), agent.directory())
+        saves.pop(name, None)
+        saves[name] = _current_update()
+        if len(saves) > _RECENT_VALUES:
+            del saves[next(iter(saves))]
+
+
+def _note_divergence() -> None:
+    """Have the saved model examined after a loss that is not finite, even if the script logs nothing."""
+    steps, optimizer = journal.existing(), _optimizer()
+    if _diverged or not steps or steps.is_loss_finite or optimizer is None:
+        return
+    if current := modelfiles.of_optimizer(optimizer):
+        _diverged.add(current)
+        _report_at_exit(os.getpid())
 
 
 def watch(optimizer: torch.optim.Optimizer) -> None:
@@ -76,7 +107,7 @@ def record(step: int, values: Mapping[str, float]) -> None:
     with guard.Contained(_COST):
         if current := modelfiles.of_optimizer(optimizer):
             for name, value in values.items():
-                _add(name, _Value(current, step, value))
+                _add(name, _Value(current, step, value, _current_update()))
 
 
 def _add(name: str, value: _Value) -> None:
@@ -92,12 +123,13 @@ def rename(old: str, new: str) -> None:
         _histories[new] = _histories.pop(old)
 
 
-def state_dict() -> dict[str, list[tuple[modelfiles.Weights, int, float]]]:
+def state_dict() -> dict[str, list[tuple[Any, ...]]]:
     """Return the values for a checkpoint, because a restart does not repeat the evaluations before it."""
-    return {name: [(each.weights, each.step, each.value) for each in history] for name, history in _histories.items()}
+    fields = len(_Value._fields) if agent.plan().get("strict") else 3  # An earlier release may restore an earlier edition.
+    return {name: [each[:fields] for each in history] for name, history in _histories.items()}
 
 
-def load_state_dict(saved: Mapping[str, list[tuple[modelfiles.Weights, int, float]]]) -> None:
+def load_state_dict(saved: Mapping[str, list[tuple[Any, ...]]]) -> None:
     _histories.clear()
     for name, values in saved.items():
         for value in values:
@@ -121,33 +153,40 @@ def _report_saved_model() -> None:
         return  # The files of this start are not the outputs, and a warning would outlast the restart.
     if steps := journal.existing():
         steps.flush()  # A value that is reported later would replace that of the saved model.
-    logged = {each.weights for history in _histories.values() for each in history}
+    logged = _diverged | {each.weights for history in _histories.values() for each in history}
     models = modelfiles.find_saved(agent.directory(), agent.plan().get("outputs", []), logged)
     if not models:
         return
-    if len(models) > 1:
+    model = modelfiles.select(models) if agent.plan().get("strict") or len(models) == 1 else None
+    if model is None:
         *names, last = agent.abridged([model.name for model in models])
         agent.warn(
             f"the outputs have several models, {', '.join(names)} and {last}, so the metrics of this step may describe another one "
-            "than later steps use; keep only the model that you ship in 'files'"
+            "than later steps use; keep only one in 'files', or put 'best' in its name"
         )
         task.annotate(other_weights=list(_histories))
         return
-    model = models[0]
+    if others := [each.name for each in models if each is not model]:
+        agent.log(f"the metrics of this step describe {model.name}, and not {', '.join(agent.abridged(others))}")
+        task.output(unscored_models=others)  # workflow/attribution.go refuses to register one of them by those metrics.
     if model.has_nan:
-        agent.warn(
-            f"the weights in {model.name} are NaN, so the metrics of this step are too; lower the learning rate, or clip the gradients"
-        )
+        problem = f"the weights in {model.name} are NaN; lower the learning rate, or clip the gradients"
+        if agent.plan().get("strict") and steps and not steps.is_loss_finite:
+            steps.record_refusal(f"training has diverged, and {problem}")
+        else:  # The tensor may only have the shape of a weight.
+            agent.warn(problem)
         task.annotate(saved=dict.fromkeys([*_histories, journal.LOSS], math.nan))
         return
-    saved, others = {}, []
+    saved, unmatched = {}, []
     for name, history in _histories.items():
         matches = [each for each in history if each.weights in model.matches]
+        if matches and _is_replayed(matches):  # The weights may have stopped changing. Then the time of the save decides.
+            matches = [each for each in matches if each.update == saves.get(model.name)] or matches
         if not matches:
-            others.append(name)
+            unmatched.append(name)
         elif not _is_replayed(matches):
             saved[name] = matches[-1].value
-    task.annotate(saved=saved, other_weights=others)
+    task.annotate(saved=saved, other_weights=unmatched)
 
 
 def _is_replayed(values: list[_Value]) -> bool:

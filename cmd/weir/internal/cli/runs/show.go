@@ -306,6 +306,8 @@ func describeMetric(summary *weirv1.MetricSummary) string {
 		return ", a mix of " + output.OneLine(strings.Join(summary.Series, " and "))
 	case summary.GetOrigin() == weirv1.MetricOrigin_METRIC_ORIGIN_SAVED_MODEL:
 		return ", of the saved model"
+	case summary.GetOrigin() == weirv1.MetricOrigin_METRIC_ORIGIN_OTHER_WEIGHTS:
+		return ", not logged with the saved weights"
 	}
 	return ""
 }
