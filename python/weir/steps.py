@@ -1162,6 +1162,7 @@ def command(
     rank_files: Literal["warn", "keep", "drop"] | None = None,
     reproducible: bool | None = None,
     start_over_within: str | None = None,
+    accept_lost_state: bool | None = None,
     instruction_set: Literal["avx512", "avx2", "portable"] | None = None,
     fork: CommandFork | None = None,
     stall: str | None = None,
@@ -1181,7 +1182,8 @@ def command(
     checkpoints: With 'shared', $WEIR_CHECKPOINTS is one directory for all processes on a node, at the same path on every node and start. A checkpoint has all files of all nodes, and Weir deletes none of them. Use it for Hugging Face Trainer, Lightning, Accelerate and FSDP. Default: each process has its own directory, and only the newest entry of rank 0 is stored.
     rank_files: What happens to the files that ranks other than 0 write to an output. By default they are all kept, and the tables that several ranks write to one path become the parts of one table. 'keep' stores a file whose path is taken as rank-N/PATH, also if it is a table. 'drop' keeps only the shards of a sharded checkpoint, and 'warn' also names the files that it drops.
     reproducible: Make a PyTorch script deterministic, resume it exactly after a failure, and verify the steps that it repeats. Such a step can be forked at any training step. It implies 'checkpoints: shared'. See docs/guides/reproducible-scripts.md.
-    start_over_within: After an incomplete restore or a differing replay, a reproducible script starts over once if the steps up to its checkpoint took less than this. Otherwise it continues, and the run is marked as not exact. With 0, it never starts over. Default: 10m.
+    start_over_within: After a restore that has lost state, a reproducible script starts over once if the steps up to its checkpoint took less than this. Otherwise it fails, and keeps its checkpoint. With 0, it never starts over. Default: 10m.
+    accept_lost_state: Continue instead of failing if a restore has lost state, such as the position in the data, and the script does not start over. The run of a reproducible script is then marked as not exact. A retry that adds this setting keeps the checkpoint.
     instruction_set: CPU instructions that PyTorch uses in a module, a custom loop or a reproducible command, which then runs only on nodes that have them. It changes the result, and takes precedence over the agent's WEIR_CPU. Default: avx2 where available; a command uses the best of its node.
     fork: The history of a forked script. 'weir run fork' writes it, so that the workflow alone reproduces the result.
     stall: Restart the command if none of its processes writes a metric, a log line or a checkpoint for this long, such as 10m. The run names the rank that differs from the others, with its stack. Each stall counts as a restart. Default: a gang that is idle for 10m is reported, but not restarted. See docs/guides/gang-recovery.md.
