@@ -4006,8 +4006,10 @@ func (x *RunLog) GetTaskId() string {
 type Expiry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// See RunArchive.
-	Until         *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=until,proto3" json:"until,omitempty"`
-	Spared        []string               `protobuf:"bytes,2,rep,name=spared,proto3" json:"spared,omitempty"`
+	Until  *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=until,proto3" json:"until,omitempty"`
+	Spared []string               `protobuf:"bytes,2,rep,name=spared,proto3" json:"spared,omitempty"`
+	// Only logs and superseded checkpoints were deleted. Since log format 12.
+	KeepsOutputs  bool `protobuf:"varint,3554,opt,name=keeps_outputs,json=keepsOutputs,proto3" json:"keeps_outputs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4054,6 +4056,13 @@ func (x *Expiry) GetSpared() []string {
 		return x.Spared
 	}
 	return nil
+}
+
+func (x *Expiry) GetKeepsOutputs() bool {
+	if x != nil {
+		return x.KeepsOutputs
+	}
+	return false
 }
 
 type ReturningRun struct {
@@ -4181,7 +4190,9 @@ type RunArchive struct {
 	// The logs and checkpoints of runs that finished up to this time have been deleted.
 	SweptUntil *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=swept_until,json=sweptUntil,proto3" json:"swept_until,omitempty"`
 	// Ids of earlier runs whose files are kept because they are still in use.
-	Spared        []string `protobuf:"bytes,4,rep,name=spared,proto3" json:"spared,omitempty"`
+	Spared []string `protobuf:"bytes,4,rep,name=spared,proto3" json:"spared,omitempty"`
+	// Like the two fields above, for the runs that have lost only their logs and superseded checkpoints. Since log format 12.
+	Thinned       *Expiry `protobuf:"bytes,3555,opt,name=thinned,proto3" json:"thinned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4240,6 +4251,13 @@ func (x *RunArchive) GetSweptUntil() *timestamppb.Timestamp {
 func (x *RunArchive) GetSpared() []string {
 	if x != nil {
 		return x.Spared
+	}
+	return nil
+}
+
+func (x *RunArchive) GetThinned() *Expiry {
+	if x != nil {
+		return x.Thinned
 	}
 	return nil
 }
@@ -4737,10 +4755,11 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\x05_noteB\n" +
 	"\n" +
 	"\b_deletedB\t\n" +
-	"\a_parent\"R\n" +
+	"\a_parent\"x\n" +
 	"\x06Expiry\x120\n" +
 	"\x05until\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\x05until\x12\x16\n" +
-	"\x06spared\x18\x02 \x03(\tR\x06spared\"P\n" +
+	"\x06spared\x18\x02 \x03(\tR\x06spared\x12$\n" +
+	"\rkeeps_outputs\x18\xe2\x1b \x01(\bR\fkeepsOutputs\"P\n" +
 	"\fReturningRun\x12*\n" +
 	"\x06record\x18\x01 \x01(\v2\x12.weir.v1.RunRecordR\x06record\x12\x14\n" +
 	"\x05batch\x18\x02 \x01(\x04R\x05batch\"\xaf\x01\n" +
@@ -4751,14 +4770,15 @@ const file_weir_v1_log_proto_rawDesc = "" +
 	"\tTagsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\a\n" +
-	"\x05_note\"\x93\x01\n" +
+	"\x05_note\"\xbf\x01\n" +
 	"\n" +
 	"RunArchive\x12\x18\n" +
 	"\abatches\x18\x01 \x01(\x04R\abatches\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\tR\x06digest\x12;\n" +
 	"\vswept_until\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"sweptUntil\x12\x16\n" +
-	"\x06spared\x18\x04 \x03(\tR\x06spared\"?\n" +
+	"\x06spared\x18\x04 \x03(\tR\x06spared\x12*\n" +
+	"\athinned\x18\xe3\x1b \x01(\v2\x0f.weir.v1.ExpiryR\athinned\"?\n" +
 	"\aReceipt\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x01 \x01(\tR\trequestId\x12\x15\n" +
@@ -5051,17 +5071,18 @@ var file_weir_v1_log_proto_depIdxs = []int32{
 	118, // 141: weir.v1.ReturningRun.record:type_name -> weir.v1.RunRecord
 	48,  // 142: weir.v1.RunLabels.tags:type_name -> weir.v1.RunLabels.TagsEntry
 	49,  // 143: weir.v1.RunArchive.swept_until:type_name -> google.protobuf.Timestamp
-	102, // 144: weir.v1.TurnStart.names:type_name -> weir.v1.NameUse
-	99,  // 145: weir.v1.TurnStart.steps:type_name -> weir.v1.Step
-	119, // 146: weir.v1.Recovery.StreamsEntry.value:type_name -> weir.v1.Stream
-	120, // 147: weir.v1.Reuse.MetricSummariesEntry.value:type_name -> weir.v1.MetricSummary
-	49,  // 148: weir.v1.Base.MovedAtEntry.value:type_name -> google.protobuf.Timestamp
-	121, // 149: weir.v1.RunLog.MetricsEntry.value:type_name -> weir.v1.LoggedMetric
-	150, // [150:150] is the sub-list for method output_type
-	150, // [150:150] is the sub-list for method input_type
-	150, // [150:150] is the sub-list for extension type_name
-	150, // [150:150] is the sub-list for extension extendee
-	0,   // [0:150] is the sub-list for field type_name
+	32,  // 144: weir.v1.RunArchive.thinned:type_name -> weir.v1.Expiry
+	102, // 145: weir.v1.TurnStart.names:type_name -> weir.v1.NameUse
+	99,  // 146: weir.v1.TurnStart.steps:type_name -> weir.v1.Step
+	119, // 147: weir.v1.Recovery.StreamsEntry.value:type_name -> weir.v1.Stream
+	120, // 148: weir.v1.Reuse.MetricSummariesEntry.value:type_name -> weir.v1.MetricSummary
+	49,  // 149: weir.v1.Base.MovedAtEntry.value:type_name -> google.protobuf.Timestamp
+	121, // 150: weir.v1.RunLog.MetricsEntry.value:type_name -> weir.v1.LoggedMetric
+	151, // [151:151] is the sub-list for method output_type
+	151, // [151:151] is the sub-list for method input_type
+	151, // [151:151] is the sub-list for extension type_name
+	151, // [151:151] is the sub-list for extension extendee
+	0,   // [0:151] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_log_proto_init() }

@@ -88,7 +88,8 @@ func (p *Reporter) Err() error {
 	slices.SortStableFunc(p.Reported, func(a, b locatedProblem) int {
 		return cmp.Or(cmp.Compare(a.at.Line, b.at.Line), cmp.Compare(a.at.Column, b.at.Column))
 	})
-	list := slices.Compact(p.Reported) // A YAML alias repeats the problems of its anchor.
+	p.Reported = slices.Compact(p.Reported) // A YAML alias repeats the problems of its anchor.
+	list := p.Reported
 	var result Problems
 	for i, problem := range list {
 		reported := Problem{File: p.File, Line: problem.at.Line, Column: problem.at.Column, Width: problem.at.Width, Message: problem.message}
