@@ -183,7 +183,8 @@ func TestCalibrationStopsAComparisonAndACanary(t *testing.T) {
 	}
 	// Labels count half a minute after their window. The table of both versions appears earlier.
 	const table = `(?s)SAME PERIOD.*\nlog loss +0\.\d+ +0\.\d+\ncalibration of 1 +[01]\.\d+ +0\.[2-5]`
-	for _, pattern := range []string{table, `Miscalibrated: the candidate's calibration is 0\.[2-5]`} {
+	// The status shows the verdict before the leader has acted on it.
+	for _, pattern := range []string{table, `Miscalibrated: the candidate's calibration is 0\.[2-5]`, `^clicks is serving version 1\.`} {
 		for deadline := time.Now().Add(hang.Timeout); ; time.Sleep(time.Second) {
 			status := s.outputOrFail(t, "deployment", "show", "clicks")
 			if regexp.MustCompile(pattern).MatchString(status) {
@@ -193,8 +194,5 @@ func TestCalibrationStopsAComparisonAndACanary(t *testing.T) {
 				t.Fatalf("the status lacks %s:\n%s", pattern, status)
 			}
 		}
-	}
-	if status := s.outputOrFail(t, "deployment", "show", "clicks"); !strings.HasPrefix(status, "clicks is serving version 1.") {
-		t.Errorf("after the rollback: %s", status)
 	}
 }
