@@ -12,7 +12,7 @@ import (
 	"github.com/weir-ml/weir/workflow/internal/expression"
 )
 
-// This file keeps a run from deciding by a metric that is known not to belong to a command's saved model, or may not.
+// This file keeps a run from deciding by a metric that may not belong to a command's saved model, or to the class that matters.
 
 // attributionFormat is the log format of rules.Chains.
 const attributionFormat = 12
@@ -20,15 +20,25 @@ const attributionFormat = 12
 // unscoredOutput is the output in which a reproducible script lists the saved models that its metrics do not describe.
 const unscoredOutput = "unscored_models"
 
+// AssumedPositiveOutput is the output in which a step names the class that its metrics describe, if the data does not tell
+// which class is the positive one.
+const AssumedPositiveOutput = "assumed_positive"
+
+// classMetrics are the outputs that must then decide nothing.
+var classMetrics = []string{"f1", "precision", "recall"}
+
 // refusesDoubtfulScores reports whether a run follows edition.AttributedScores.
 func refusesDoubtfulScores(run *weirv1.Run) bool {
 	return run.GetLogFormat() >= attributionFormat && edition.Edition(run.GetEdition()).Has(edition.AttributedScores)
 }
 
-// doubtAbout returns why a metric of a step may not describe its saved model, with the remedy, or "".
+// doubtAbout returns why a metric of a step may not describe its saved model or the right class, with the remedy, or "".
 func doubtAbout(step *weirv1.Step, name string) string {
-	summary := step.MetricSummaries[name]
+	summary, class := step.MetricSummaries[name], step.Outputs[AssumedPositiveOutput]
 	switch {
+	case class != "" && slices.Contains(classMetrics, name):
+		return fmt.Sprintf("%s depends on the positive class, and neither class is clearly rarer; set 'positive' in step %s, such as 'positive: %s'",
+			name, step.Name, class)
 	case step.Outputs[name] != "": // The command has chosen the value itself.
 		return ""
 	case len(summary.GetSeries()) > 0:
@@ -60,11 +70,10 @@ func reportDoubt(sweep *weirv1.Children, row *weirv1.Child, trial *weirv1.Run) {
 		}
 	}
 	step, name := scoreSource(sweep, trial)
-	summary := step.GetMetricSummaries()[name]
-	if summary == nil {
+	if step == nil {
 		return
 	}
-	if function, _ := splitScore(sweep.Score); function != "" && len(summary.Series) == 0 {
+	if function, _ := splitScore(sweep.Score); function != "" && len(step.MetricSummaries[name].GetSeries()) == 0 {
 		return // The user has asked for the curve, whichever model was saved.
 	}
 	if doubt := doubtAbout(step, name); doubt != "" {
@@ -94,7 +103,7 @@ func conditionProblem(run *weirv1.Run, step *weirv1.Step) string {
 		return ""
 	}
 	for _, source := range run.Steps {
-		for _, name := range sortedKeys(source.MetricSummaries) {
+		for _, name := range slices.Concat(sortedKeys(source.MetricSummaries), classMetrics) {
 			doubt := doubtAbout(source, name)
 			if doubt != "" && source.State == weirv1.StepState_STEP_STATE_SUCCEEDED && mentions(step.When, source.Name, name) {
 				return fmt.Sprintf("condition %q: %s", step.When, doubt)

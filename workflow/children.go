@@ -74,8 +74,6 @@ func childSlots(run *weirv1.Run, step *weirv1.Step, config string) ([]*weirv1.Ch
 	return list, nil
 }
 
-const notExactPrefix = "not exact: "
-
 // Report copies the state of a child run, and its outputs or failure, to its slot in the parent step.
 func Report(step *weirv1.Step, row *weirv1.Child, run *weirv1.Run) {
 	row.Recorded = false
@@ -93,11 +91,7 @@ func Report(step *weirv1.Step, row *weirv1.Child, run *weirv1.Run) {
 		}
 		reportCurve(step.Children, row, run)
 		if run.NotExact != "" {
-			row.Reason = notExactPrefix + run.NotExact
-		}
-		if err := checkPositive(scoreSource(step.Children, run)); err != nil {
-			delete(row.Outputs, step.Children.Score)
-			row.Reason = err.Error()
+			row.Reason = "not exact: " + run.NotExact
 		}
 		reportDoubt(step.Children, row, run)
 	} else if run.Failure != nil {
@@ -127,8 +121,10 @@ func childrenOutcome(children *weirv1.Children) (ended bool, problem string) {
 		switch {
 		case BestChild(children) >= 0:
 			return true, ""
+		case len(failed) == 0 && len(children.List) > 0 && children.List[0].Candidate > 0:
+			return true, fmt.Sprintf("no candidate has a number as its %s in every fold", children.Score)
 		case len(failed) == 0:
-			return true, describeMissingScores(children)
+			return true, fmt.Sprintf("no run has a number as its %s", children.Score)
 		case len(failed) < len(children.List) && !slices.ContainsFunc(failed, func(c *weirv1.Child) bool { return !c.Pruned }):
 			return true, fmt.Sprintf("no run has a number as its %s: it is NaN or missing in every trial that finished, "+
 				"and %d of %d were pruned", children.Score, len(failed), len(children.List))
@@ -143,22 +139,6 @@ func childrenOutcome(children *weirv1.Children) (ended bool, problem string) {
 		problem = fmt.Sprintf("%d of %d runs did not succeed, the first: %s", len(failed), len(children.List), problem)
 	}
 	return true, problem
-}
-
-// describeMissingScores explains why a sweep has no winner, although all its runs have succeeded.
-func describeMissingScores(children *weirv1.Children) string {
-	problem := fmt.Sprintf("no run has a number as its %s", children.Score)
-	if len(children.List) == 0 {
-		return problem
-	}
-	first := children.List[0]
-	if first.Candidate > 0 {
-		problem = fmt.Sprintf("no candidate has a number as its %s in every fold", children.Score)
-	}
-	if first.Reason != "" && !strings.HasPrefix(first.Reason, notExactPrefix) {
-		problem += ": " + first.Reason
-	}
-	return problem
 }
 
 // describeChild describes how an unsuccessful child run ended.

@@ -51,6 +51,9 @@ func TestFoldsAreRankedByTheirMean(t *testing.T) {
 		if got := rate + " " + loss; got != c.want || (step.State == weirv1.StepState_STEP_STATE_SUCCEEDED) != (rate != "") {
 			t.Errorf("%s: got the rate and loss %q in the state %v, want %q", name, got, step.State, c.want)
 		}
+		if warning := RankingWarning(step.Children); warning != "" {
+			t.Errorf("%s: %s", name, warning)
+		}
 	}
 }
 
@@ -63,7 +66,7 @@ func TestLargeCrossValidationFails(t *testing.T) {
 
 func TestWrongRankingsAreRefused(t *testing.T) {
 	const body = `steps: {
-		split: {operator: split, with: {data: d.csv, label: y, folds: 2, fold: "${each.%[1]s}"}},
+		split: {operator: split, with: {data: "${inputs.data}", label: y, folds: 2, fold: "${each.%[1]s}"}},
 		train: {operator: train, with: {data: "${steps.split.train}", optimizer: {name: sgd, learning_rate: 0.1}}}}`
 	for fields, want := range map[string]string{
 		"each: {k: [1, 2]}, best: lowest train.loss, " + fmt.Sprintf(body, "k"):        "would select the easiest fold",
@@ -74,7 +77,7 @@ func TestWrongRankingsAreRefused(t *testing.T) {
 		if _, err := compileSplits(steps); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: got %v, want %q", steps, err, want)
 		}
-		stored := &weirv1.Run{Spec: "{apiVersion: weir/v1, kind: Workflow, name: w, steps: {" + steps + "}}"}
+		stored := &weirv1.Run{Spec: splitsHeader + steps, Inputs: map[string]string{"data": `"/data/a.csv"`}}
 		if _, err := CompileRun(stored, stored, nil); err != nil {
 			t.Errorf("a stored run is unreadable: %v", err)
 		}

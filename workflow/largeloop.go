@@ -124,7 +124,7 @@ func loopProblem(children *weirv1.Children) string {
 	case !loops.IsComplete(children), children.Best == "" && (failed == 0 || children.MaxFailures != nil), BestChild(children) >= 0:
 		return ""
 	case failed == 0:
-		return describeMissingScores(children)
+		return fmt.Sprintf("no run has a number as its %s", children.Score)
 	}
 	if i := slices.IndexFunc(children.List, loops.IsFailure); i >= 0 {
 		problem += ", the first: " + describeChild(children.List[i])

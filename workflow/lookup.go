@@ -265,10 +265,6 @@ func (v inlineValues) Lookup(path []string) (string, error) {
 	if err == nil && hasFlowRule(v.run) && IsStored(value) {
 		return "", errTooLarge(strings.Join(path, "."))
 	}
-	if err == nil && len(path) == 3 && path[0] == "steps" {
-		step, _ := findStep(v.run, path[1]) // A step of an enclosing run is nil.
-		err = checkPositive(step, path[2])
-	}
 	return value, err
 }
 

@@ -17,15 +17,12 @@ func TestFailuresWithoutALimitNameTheFix(t *testing.T) {
 	}
 }
 
-func TestWarnsIfPruningOpposesBest(t *testing.T) {
+func TestPruningThatOpposesBestIsRefused(t *testing.T) {
 	for metric, want := range map[string]bool{"highest loss": true, "highest t.validation_loss": true, "lowest loss": false, "highest auc": false} {
-		w, err := Compile("spec.yaml", `{apiVersion: weir/v1, kind: Workflow, name: x, steps: {t: {each: [1, 2], best: lowest loss,
+		_, err := Compile("spec.yaml", `{apiVersion: weir/v1, kind: Workflow, name: x, steps: {t: {each: [1, 2], best: lowest loss,
   search: {prune: {metric: `+metric+`}}, operator: command, with: {command: [x, "${each}"]}}}}`, Options{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if found := w.Warnings(); len(found) > 0 != want {
-			t.Errorf("%s: %v", metric, found)
+		if (err != nil) != want || (want && !strings.Contains(err.Error(), "would be pruned")) {
+			t.Errorf("%s: %v", metric, err)
 		}
 	}
 }

@@ -96,9 +96,12 @@ type measure func(*weirv1.Children, *weirv1.Child) (float64, bool)
 // rival returns the trial that would replace the winner of a sweep under a measure, or nil.
 func rival(sweep *weirv1.Children, winner *weirv1.Child, valueOf measure) *weirv1.Child {
 	var found *weirv1.Child
-	best, _ := valueOf(sweep, winner)
+	meanOf := func(row *weirv1.Child) (float64, bool) {
+		return meanOver(FoldsOf(sweep, row), func(fold *weirv1.Child) (float64, bool) { return valueOf(sweep, fold) })
+	}
+	best, _ := meanOf(winner)
 	for _, row := range sweep.List {
-		value, ok := valueOf(sweep, row)
+		value, ok := meanOf(row)
 		isBetter := (sweep.Best == bestLowest && value < best) || (sweep.Best == bestHighest && value > best)
 		if ok && isBetter && row.State == weirv1.RunState_RUN_STATE_SUCCEEDED && row.Round == winner.Round {
 			found, best = row, value

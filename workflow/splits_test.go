@@ -62,16 +62,13 @@ func TestCrossValidationRecordsMetrics(t *testing.T) {
       train: {operator: train, with: {data: "${steps.split.train}", optimizer: {name: sgd, rate: 0.1}}}
       score: {operator: evaluate, with: {data: "${steps.split.test}", model: "${steps.train.model}"}}
 `
-	for extra, warnings := range map[string]int{"": 0, "\n    best: highest score.auc": 1} {
+	for _, extra := range []string{"", "\n    best: highest score.auc"} {
 		w, err := compileSplits(fmt.Sprintf(loop, extra))
 		if err != nil {
 			t.Fatal(err)
 		}
 		if wanted := w.steps[0].Children.Wanted; !slices.Contains(wanted, "score.rmse") || slices.Contains(wanted, "score.slices") {
 			t.Errorf("the loop records %v", wanted)
-		}
-		if got := w.Warnings(); len(got) != warnings {
-			t.Errorf("%q: got the warnings %v, want %d", extra, got, warnings)
 		}
 	}
 }

@@ -66,14 +66,14 @@ func TestWarnings(t *testing.T) {
 }
 
 // A loop must not maximize a metric for which lower is better, or vice versa.
-func TestWarnsIfBestSelectsWorstRun(t *testing.T) {
-	for best, wantWarning := range map[string]bool{
+func TestBestThatSelectsTheWorstRunIsRefused(t *testing.T) {
+	for best, isRefused := range map[string]bool{
 		"highest evaluate.accuracy": false, "lowest evaluate.accuracy": true,
 		"highest evaluate.log_loss": true, "lowest evaluate.log_loss": false,
 		"highest train.score": true, "lowest train.score": false,
 		"highest ranked.score": false, "lowest ranked.score": true,
 	} {
-		w, err := Compile("spec.yaml", `apiVersion: weir/v1
+		_, err := Compile("spec.yaml", `apiVersion: weir/v1
 kind: Workflow
 name: x
 inputs: {raw: {type: file, default: a.csv}}
@@ -87,11 +87,8 @@ steps:
       ranked: {operator: train, with: {data: "${steps.split.train}", validation: "${steps.split.validation}", score: auc, optimizer: {name: sgd, rate: "${each.rate}"}}}
       evaluate: {operator: evaluate, with: {data: "${steps.split.test}", model: "${steps.train.model}"}}
 `, Options{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if found := w.Warnings(); len(found) > 0 != wantWarning {
-			t.Errorf("best: %s has the warnings %v", best, found)
+		if (err != nil) != isRefused || (isRefused && !strings.Contains(err.Error(), "would select the worst run")) {
+			t.Errorf("best: %s: got %v", best, err)
 		}
 	}
 }
