@@ -933,7 +933,7 @@ def train(
 class Evaluate(graph.Outputs):
     """Outputs of evaluate."""
 
-    _kinds = {"accuracy": "number", "log_loss": "number", "auc": "number", "group_auc": "number", "calibration": "number", "calibration_error": "number", "rmse": "number", "precision": "number", "recall": "number", "f1": "number", "average_precision": "number", "ndcg": "number", "mae": "number", "r2": "number", "pinball_loss": "number", "poisson_deviance": "number", "tweedie_deviance": "number", "loss": "number", "perplexity": "number", "tokens": "integer", "baseline": "number", "beats_baseline": "boolean", "report": "table", "model_digest": "string", "unknown_share": "number", "records": "integer", "labels": "list", "queries": "integer", "items": "integer", "slices": "list"}
+    _kinds = {"accuracy": "number", "log_loss": "number", "auc": "number", "group_auc": "number", "calibration": "number", "calibration_error": "number", "rmse": "number", "precision": "number", "recall": "number", "f1": "number", "assumed_positive": "string", "average_precision": "number", "ndcg": "number", "mae": "number", "r2": "number", "pinball_loss": "number", "poisson_deviance": "number", "tweedie_deviance": "number", "loss": "number", "perplexity": "number", "tokens": "integer", "baseline": "number", "beats_baseline": "boolean", "report": "table", "model_digest": "string", "unknown_share": "number", "records": "integer", "labels": "list", "queries": "integer", "items": "integer", "slices": "list"}
     accuracy: float
     """Classification: fraction of the records whose class was predicted correctly."""
     log_loss: float
@@ -954,6 +954,8 @@ class Evaluate(graph.Outputs):
     """Classification: fraction of the records of the positive class that are predicted as such. For more than two classes, the mean over the classes."""
     f1: float
     """Classification: harmonic mean of precision and recall. For more than two classes, the mean over the classes."""
+    assumed_positive: str
+    """The class that precision, recall and f1 describe, only if Weir had to assume it. A condition on them then needs 'positive'."""
     average_precision: float
     """Binary classification and ranking: area under the precision-recall curve. For 3 to 20 classes, the one-vs-rest mean."""
     ndcg: float
@@ -1020,7 +1022,7 @@ def evaluate(
     metrics: Further metrics: normalized_entropy, group_auc, ndcg@K, recall@K, mrr or mrr@K, as in ndcg@10. Each becomes an output of the same name. All but the first need groups or a catalog. See docs/guides/ranking.md.
     slices: Columns or categorical features, such as city or bin(age, 10), by which to break down the metrics and find where the model is weak. Metrics are reported for each of the 20 most frequent values. The columns do not have to be inputs of the model.
     importance: Whether the report has the permutation importance of the model's columns. Default: only if it does not make the evaluation much slower.
-    positive: Positive class of a binary classifier, to which precision, recall and the curves refer. Default: the class of the model's decision threshold, or else the second class.
+    positive: Positive class of a binary classifier, to which precision, recall and the curves refer. Default: the class of the model's decision threshold, or else the one chosen in training, such as 1, yes or the clearly rarer class.
     seen: For a model with a catalog: earlier records, usually the training set. Their items are not candidates for the same user. Default: the earlier sets of the split, unless the test set has its own files.
     weight: Column or formula that gives the weight of each record, if the data is a table. Default: 1.
     group: Column that identifies related records, for group_auc and ndcg, if the data is a table. Default: the group that Weir trained the model with, if the table has it.
@@ -1482,7 +1484,7 @@ def decision_threshold(
     min_precision: Maximize recall, with at least this precision. The step fails if no threshold achieves it.
     min_recall: Maximize precision, with at least this recall.
     value: Use this threshold, and only measure its precision and recall.
-    positive: Class to detect. Default: the class of the threshold that the model already has, or else the second class.
+    positive: Class to detect. Default: the class of the threshold that the model already has, or else the one chosen in training, such as 1, yes or the clearly rarer class.
     header: Column names, if the data is a table of CSV files without a header row. Default: those of the model's training files.
     read: Format and parsing options, if the data is a table. Options that are not set are inferred, or taken from the model's training files.
     zero_as_missing: For an XGBoost file: whether it was trained on a sparse matrix, in which zero means a missing value.
