@@ -15,6 +15,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -246,6 +247,9 @@ func PlaceOnFree(nodes []Node, gangs []Gang) *Plan {
 func CheckFeasible(nodes []Node, gang Gang) error {
 	f := newCluster(nodes)
 	s := newShape(&gang, newClass(&gang, f))
+	if len(s.class.nodes) == 0 {
+		return errors.New(f.explainNoNode(&gang))
+	}
 	if bindings, _ := f.fit(s, s.class.nodes, f.freeOn, preference{}); bindings == nil {
 		return fmt.Errorf("%s, even on an idle cluster", f.explain(s, s.class.nodes, &gang, gang.Team))
 	}

@@ -34,7 +34,7 @@ func (c *cluster) startNode(name string, configure ...func(*agent.Config)) *laun
 	l := &launcher{cluster: c, node: name, running: make(map[string]*process)}
 	cfg := agent.Config{
 		Node: name, Host: name, Resources: &weirv1.Resources{CpuMillis: 8000, MemoryBytes: 8 << 30},
-		Storage: "mem://", Directory: c.t.TempDir(),
+		Storage: "mem://", Directory: c.t.TempDir(), Labels: map[string]string{"user-code": "allow"},
 		CPUClass: kernel.ISA(), Numerics: kernel.Numerics, Logger: c.logger.With("node", name),
 	}
 	for _, f := range configure {

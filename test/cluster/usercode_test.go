@@ -7,6 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/weir-ml/weir/agent"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/security/enroll"
 )
@@ -32,9 +33,12 @@ func TestNewNodeThatCannotIsolateTeamsAwaitsADecision(t *testing.T) {
 	t.Parallel()
 	const steps = "\n  split: {operator: split, where: {name: %s}, with: {data: \"${inputs.data}\", label: cost, predict: number, ignore: [channel]}}"
 	tables := map[string][]string{"data": costs(1)}
+	undecided := func(cfg *agent.Config) { cfg.Labels = nil }
 	synctest.Test(t, func(t *testing.T) {
-		c := newRetraining(t)
-		c.awaitNodes(c.api, "n1")
+		c := retraining{cluster: newCluster(t, 1)}
+		c.api = c.client(secret)
+		c.startNode("n1", undecided)
+		c.awaitSchedulable(c.api, 1)
 		if names := c.undecidedNodes(); names != nil {
 			t.Errorf("with one team, %v need a decision", names)
 		}
@@ -48,11 +52,11 @@ func TestNewNodeThatCannotIsolateTeamsAwaitsADecision(t *testing.T) {
 				t.Errorf("a run on %s: got %v, want a refusal with the remedy", node, err)
 			}
 		}
-		second := c.startNode("n2")
-		c.awaitNodes(c.api, "n1", "n2")
+		second := c.startNode("n2", undecided)
+		c.awaitSchedulable(c.api, 2)
 		second.stop()
-		c.startNode("n2")
-		c.awaitNodes(c.api, "n1", "n2")
+		c.startNode("n2", undecided)
+		c.awaitSchedulable(c.api, 2)
 		c.run(fmt.Sprintf(steps, "n1"), tables)
 		expectClosed("n2")
 		if names := fmt.Sprint(c.undecidedNodes()); names != "[node n1 node n2]" {

@@ -123,7 +123,7 @@ func TestDrillAsyncModes(t *testing.T) {
 func TestDrillTestsTheHostedJob(t *testing.T) {
 	t.Parallel()
 	const hosted = "the job runs as one process"
-	report, stderr := mustPassDrill(t, "hosted.yaml", 10, 1, "random: {faults: 2}")
+	report, stderr := mustPassDrill(t, "hosted.yaml", 10, 1, "random: {faults: 2, points: [published, computed]}")
 	if !strings.Contains(stderr, hosted) || report.Faults != 2 || report.Rollbacks != 2 || report.Digest != report.CleanDigest {
 		t.Errorf("%+v, want two kills of the only process:\n%s", report, stderr)
 	}

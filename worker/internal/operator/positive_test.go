@@ -88,7 +88,7 @@ func TestClassOfAThresholdStaysPositive(t *testing.T) {
 func TestImportedModelGetsThePositiveClassOfItsData(t *testing.T) {
 	f := newImportFixture(t)
 	m := f.register("scikit-forest", "status", "fraud", "ok")
-	for where, want := range map[string]string{"a > 0.5": "fraud", "a < -0.5": "ok"} {
+	for where, want := range map[string]string{"a > 0": "fraud", "a < 0.3": "ok"} {
 		settings := object{"data": f.table, "where": where, "new": object{"status": "flag == 'true' ? 'ok' : 'fraud'"}, "to": "skewed.csv"}
 		skewed := source.PathOf(f.run("transform", settings)["table"].(cas.File))
 		if got := f.run("decision_threshold", object{"data": skewed, "model": m})["positive"]; got != want {

@@ -52,7 +52,7 @@ func (v *scoredModel) scoreSamples(ctx context.Context, s *Scorer, data dataload
 	if err := s.choosePositive(positive); err != nil {
 		return err
 	}
-	if evaluation.DependsOnPositive(m.String()) {
+	if m.UsesRanks() {
 		if err := s.requirePositive(m.String(), "list the 'classes' in the split step, with the positive one last"); err != nil {
 			return err
 		}

@@ -15,7 +15,7 @@ func (p *Plan) NeedsProcesses() bool {
 	}
 	isServerPoint := func(point fault.Point) bool {
 		info, _ := fault.Find(point)
-		return info.HasRole(fault.Server)
+		return info.HasRole(fault.Server) && !info.HasRole(fault.Worker)
 	}
 	r := p.Random
 	return r.Faults > 0 &&

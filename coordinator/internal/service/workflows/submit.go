@@ -502,9 +502,6 @@ func pruneForDrill(run *weirv1.Run, name string) error {
 		}
 	}
 	run.Steps = slices.DeleteFunc(run.Steps, func(step *weirv1.Step) bool { return !needed[step.Name] })
-	for _, step := range run.Steps {
-		step.MayHost = false // A drill kills workers and servers separately.
-	}
 	run.Workflow = run.Workflow + "-drill"
 	run.Results = nil
 	run.Notify = nil
