@@ -373,7 +373,7 @@ func findFiles(ctx context.Context, dir, value string, found *inputReport) (stri
 	if found.listed == nil {
 		found.listed = make(map[string]listedInput)
 	}
-	found.listed[absPath] = listedInput{warnings: listing.Warnings, unsupported: listing.Unsupported, err: err}
+	found.listed[absPath] = listedInput{warnings: listing.Warnings, unsupported: cmp.Or(listing.Unsupported, listing.Incomplete), err: err}
 	if listing.Unsupported != nil {
 		found.warnings = append(found.warnings, "only command steps can use this input: "+listing.Unsupported.Error())
 	}

@@ -85,7 +85,7 @@ func listData(ctx context.Context, names []string) (list dataList, err error) {
 				"declare the URL as a workflow input of type 'file'", name)
 		}
 		absPath, found, listing, err := listFiles(ctx, ".", name, nil, nil)
-		if err := cmp.Or(err, listing.Unsupported); err != nil {
+		if err := cmp.Or(err, listing.Unsupported, listing.Incomplete); err != nil {
 			return list, err
 		}
 		root := found[0].GetPath() // The loop climbs to the top-level entry of the named directory.

@@ -38,7 +38,8 @@ func TestReadRecordsNeverInventsRecords(t *testing.T) {
 		{name: "JSON with an early column", file: "a.jsonl", content: `{"text": "late"}` + "\n\n{}", want: []string{"late", ""}, warning: "a.jsonl:3: "},
 		{name: "JSON that omits a number", file: "a.jsonl", content: `{"x": 1}` + "\n{}", columns: "x", want: []string{"1", ""}},
 		{name: "JSON with another case", file: "a.jsonl", content: `{"Text": "late"}`, problem: `rename "Text" to "text"`},
-		{name: "stray quotes", file: "a.tsv", content: "id\ttext\n1\t\"a\n2\tb\"\n3\tc\n", want: []string{"a\n2\tb", "c"}, warning: "a.tsv:2: quotes join lines 2 to 3"},
+		{name: "stray quotes", file: "a.tsv", content: "id\ttext\n1\t\"a\n2\tb\"\n3\tc\n", problem: "a.tsv:2: quotes join lines 2 to 3"},
+		{name: "prose with a comma in each line", file: "a.csv", content: "id,text\n1,\"Hi\nBye, Al\"\n", want: []string{"Hi\nBye, Al"}, warning: "lines 2 to 3"},
 		{name: "stray quotes in one column", file: "a.csv", content: "text\na\n\"b\nc\"\n", want: []string{"a", "b\nc"}, warning: "lines 3 to 4"},
 		{name: "a line break in a value", file: "a.csv", content: "id,text\n1,\"a\nb\"\n", want: []string{"a\nb"}},
 		{name: "a line break in the first value", file: "a.csv", content: "text,id\n\"a\nb\",1\n", want: []string{"a\nb"}},
@@ -48,7 +49,9 @@ func TestReadRecordsNeverInventsRecords(t *testing.T) {
 		{name: "unquoted comma in two columns", file: "a.csv", content: "id,text\n1,a, b\n", problem: "put it in double quotes"},
 		{name: "unquoted comma", file: "a.csv", content: "text\na, b\n", problem: "put it in double quotes"},
 		{name: "JSON with null", file: "a.jsonl", content: `{"text": null}`, want: []string{""}},
-		{name: "JSON without one column", file: "a.jsonl", content: `{"text": "a"}`, columns: "text,pair", want: []string{"a|"}, warning: "columns pair"},
+		{name: "JSON without one column", file: "a.jsonl", content: `{"text": "a"}`, columns: "text,pair", problem: `no record has the column "pair"`},
+		{name: "JSON with one other name", file: "a.jsonl", content: `{"x": 30, "num_y": 2}`, columns: "x,y", problem: `no record has the column "y", only "num_y"`},
+		{name: "JSON with a column in each record", file: "a.jsonl", content: `{"x": 1}` + "\n" + `{"y": 2}`, columns: "x,y", want: []string{"1|", "|2"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			columns := []string{"text"}

@@ -105,7 +105,7 @@ func ordersCSV(random *rand.Rand, records int, flaw string) []byte {
 			case "two lines":
 				city = "\"New\nYork\""
 			case "stray quotes": // They may be in different blocks.
-				city = "\"Rome" + strings.Repeat(",,,2024-01-01 00:00:00,1,v1\n1,1,1,u1,Oslo", 1+random.IntN(150)) + "\""
+				city = "\"Rome" + strings.Repeat(",,,2024-01-01 00:00:00,1,v1,extra\n1,1,1,u1,Oslo", 1+random.IntN(150)) + "\""
 			case "windows-1252":
 				city = "Z\xfcrich"
 			case "empty line":

@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/weir-ml/weir/dataloader/internal/format/libsvm"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -87,8 +89,7 @@ func expandVectors(names []string, lengthOf func(name string) (int, error)) ([]s
 }
 
 // findUnusable returns the constant columns of the first file that cannot be numeric features with the split's
-// settings. Earlier editions did not read such columns, so existing workflows do not mention them and must keep
-// running.
+// settings. Before edition.CompleteTables, such a column is dropped instead of failing the split.
 func (s *splitter) findUnusable(ctx context.Context, open Opener, files []File) (names []string, err error) {
 	first := slices.IndexFunc(files, func(f File) bool { return f.options().Constants != nil })
 	if first < 0 {
@@ -157,12 +158,23 @@ func (s *splitter) sampleColumn(ctx context.Context, open Opener, files []File, 
 }
 
 // dropUnusable removes from the features the columns that findUnusable returned.
-func (s *splitter) dropUnusable(l *tabular.Layout) {
+func (s *splitter) dropUnusable(l *tabular.Layout) error {
+	isUnusable := func(name string) bool {
+		return slices.Contains(s.unusable, name) && slices.ContainsFunc(l.Constants, func(c Constant) bool { return c.Name == name })
+	}
+	for _, name := range s.features {
+		isWanted := !slices.Contains(s.partitionDates, name) && (s.Features == nil || slices.Contains(s.Features, name))
+		if s.Edition.Has(edition.CompleteTables) && isUnusable(name) && isWanted {
+			return fmt.Errorf("column %q comes from directory names or later files, and has text or missing values; "+
+				"to use it, add it to 'categories' or 'missing'; otherwise add it to 'ignore'", name)
+		}
+	}
 	s.features = slices.DeleteFunc(s.features, func(name string) bool {
-		drop := slices.Contains(s.unusable, name) && slices.ContainsFunc(l.Constants, func(c Constant) bool { return c.Name == name })
+		drop := isUnusable(name)
 		if drop && s.Unused != nil {
 			s.Unused(name)
 		}
 		return drop
 	})
+	return nil
 }

@@ -179,8 +179,9 @@ func (d *decoder) project(l *tabular.Layout, index *fileIndex) (*block.Projectio
 		p.Numbers = append(p.Numbers, position)
 	}
 	for _, c := range l.Definitions {
-		position := slices.IndexFunc(d.categories, func(own model.Category) bool { return reflect.DeepEqual(own, c) })
-		if position < 0 || !d.agreesOnPlaceholders(c, l.Quantities, index) {
+		decoded := c.AcceptingLocalTimes()
+		position := slices.IndexFunc(d.categories, func(own model.Category) bool { return reflect.DeepEqual(own, decoded) })
+		if position < 0 || !d.agreesOnPlaceholders(c, l.Quantities, index) || rejectsLocalTimes(c, index) {
 			return nil, false
 		}
 		p.Categories = append(p.Categories, position)

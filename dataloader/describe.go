@@ -119,7 +119,8 @@ type Description struct {
 	// Outlier, if not nil, is called for each feature or numeric label that has an outlier.
 	Outlier func(column string, o Outlier)
 	// Unused, if not nil, is called for each dropped column. A partition column, or a column that only later files have,
-	// is dropped if the settings do not name it and it cannot be a numeric feature.
+	// is dropped if the settings do not name it and it cannot be a numeric feature. From edition 9, that is an error, except
+	// for the date of a partition.
 	Unused func(column string)
 	// Code, if not nil, is called for each string column in which the default markers merge empty fields with "NA",
 	// which may be a real value such as a country code.
@@ -288,6 +289,9 @@ func split(ctx context.Context, open Opener, d Description, numericLabels bool) 
 		}
 	}
 	if err := s.readFiles(ctx, open, all, len(files)); err != nil {
+		return Parts{}, err
+	}
+	if err := s.checkTestColumns(ctx, open, testFiles); err != nil {
 		return Parts{}, err
 	}
 	maps.DeleteFunc(s.classes.byName, func(_ string, index int32) bool { return !s.seen[index] })

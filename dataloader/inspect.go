@@ -319,7 +319,8 @@ func (p *profiler) addRecords(ctx context.Context, r tabular.Reader) (indexes []
 		}
 		if errors.Is(err, io.EOF) {
 			if totals == 1 && lastTotal == p.Records-1 && r.Columns().Transcoder != nil { // CSV or a sheet
-				p.Notes = append(p.Notes, r.Columns().Name+": the last row looks like a total, but is read as a record; delete it if it is a total")
+				p.Notes = append(p.Notes, r.Columns().Name+
+					": the last row looks like a total, but is not known to hold the sums of the others, so it is read as a record; delete it if it is a total")
 			}
 			return indexes, nil
 		}
@@ -338,14 +339,6 @@ func (p *profiler) addRecords(ctx context.Context, r tabular.Reader) (indexes []
 	}
 	return indexes, context.Cause(ctx)
 }
-
-// isTotal reports whether a record starts with the caption of a row of sums.
-func isTotal(fields []string) bool {
-	caption := strings.Trim(cmp.Or(fields...), " :")
-	return slices.ContainsFunc(totalCaptions, func(total string) bool { return len(total) == len(caption) && strings.EqualFold(total, caption) })
-}
-
-var totalCaptions = []string{"total", "totals", "grand total", "sum", "summe", "gesamt", "totale"}
 
 // addColumns appends the indexes of the columns that the file has added to its header since the last call.
 func (p *profiler) addColumns(indexes []int, l *tabular.Layout) []int {

@@ -34,7 +34,7 @@ func TestJSONFieldsMayBeMissing(t *testing.T) {
 func TestFieldCaseMismatchIsRejected(t *testing.T) {
 	for content, want := range map[string]string{
 		`{"city": "Oslo"}` + "\n" + `{"size": "L", "late": 1}`: "",
-		`{"city": "Oslo", "City": 7}`:                          "",
+		`{"city": "Oslo", "City": 7, "size": null}`:            "",
 		`{"city": "Oslo"}` + "\n" + `{"City": "Rome"}`:         `a.jsonl:2: the record has no column "city", and names are case-sensitive; rename "City" to "city"`,
 	} {
 		err := ReadRecords(t.Context(), openBytes([]byte(content)), "a.jsonl", []string{"city", "size"}, false, func([]string, func(int, error) error) error { return nil })

@@ -125,9 +125,10 @@ func (s *splitter) isConstant(f model.Feature, m moments) bool {
 	return s.Edition.Has(edition.DeferredScales) && s.Normalize != "none" && m.sumSquares == 0 && imputesOffset
 }
 
-// trackTraits makes a file's reader collect the traits of its categorical columns, if the markers depend on them.
+// trackTraits makes a file's reader collect the traits of its categorical columns, if the markers or the schema
+// depend on them.
 func (s *splitter) trackTraits(l *tabular.Layout) {
-	if markers := s.rules().MissingMarkers(); !markers.HavePlaceholders() {
+	if markers := s.rules().MissingMarkers(); !markers.HavePlaceholders() && !s.needsOffsets() {
 		return
 	}
 	if s.traits == nil {
@@ -146,6 +147,9 @@ func (s *splitter) trackTraits(l *tabular.Layout) {
 // reportAmbiguousNA calls s.Code for each string column that contains both "NA" and empty fields. Both count as
 // missing, although "NA" may be a real value there, such as the country code of Namibia.
 func (s *splitter) reportAmbiguousNA() {
+	if markers := s.rules().MissingMarkers(); !markers.HavePlaceholders() { // The user has listed the markers.
+		return
+	}
 	for _, column := range slices.Sorted(maps.Keys(s.traits)) {
 		if seen := s.traits[column]; seen.HasWords && seen.HasNA && seen.HasEmpty && s.Code != nil {
 			s.Code(column)

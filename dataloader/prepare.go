@@ -30,6 +30,8 @@ type Preparation struct {
 	// need them; see recall. Inputs names columns of that model, by which a header line is recognized.
 	Trained *model.ReadSettings
 	Inputs  []string
+	// KeepsTotals reads a row of totals as a record, as before edition.CheckedLines.
+	KeepsTotals bool
 }
 
 // Prepare samples the start of each file and returns the files, in reading order, with the options that they need: title
@@ -78,6 +80,11 @@ func (p Preparation) PrepareWithHeader(ctx context.Context, open Opener, files [
 		samples[i].chooseMarks(evidence)
 		options := samples[i].options
 		options.Schema, files[i].Options = nil, nil
+		if samples[i].mayHaveTotals {
+			if options.FooterLine, err = samples[i].findTotals(ctx, open, files[i].Path, options); err != nil {
+				return nil, nil, nil, err
+			}
+		}
 		if !reflect.ValueOf(options).IsZero() {
 			files[i].Options = &options
 		}
@@ -107,6 +114,8 @@ type fileSample struct {
 	log        *noteLog
 	numSampled int  // number of records added to columns
 	budget     *int // bytes that searchMark may still read in this table; nil if the decimal mark is known
+
+	mayHaveTotals bool // see mayEndInTotals
 }
 
 // read samples a file, if its format needs that, and validates the user's options against the format.
@@ -137,6 +146,7 @@ func (s *fileSample) read(ctx context.Context, open Opener, f File, hasSiblings 
 			s.header = slices.Clone(r.Columns().Header)
 			s.durations = durationsOf(r)
 		}
+		s.mayHaveTotals = !s.KeepsTotals && s.options.FooterLine == 0 && mayEndInTotals(in, r, format)
 		if s.budget != nil && s.columns != nil && s.separator != ',' {
 			s.searchMark(ctx, r)
 		}

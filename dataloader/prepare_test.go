@@ -3,9 +3,12 @@ package dataloader
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/weir-ml/weir/internal/edition"
 )
 
 // FuzzInspect checks that Inspect does not panic on any content.
@@ -34,11 +37,54 @@ func TestReadRecordsInfersInOnePass(t *testing.T) {
 	}
 }
 
-func TestInspectReportsARowOfTotals(t *testing.T) {
-	for content, want := range map[string]int{"a,1\nb,2\nTotal:,3\n,\n": 1, "Total,1\na,2\nTotal,3\n": 0, "Total,1\na,2\n": 0} {
-		p, err := Inspect(t.Context(), openFile, []string{writeFile(t, "a.csv", "name,x\n"+content).Path}, 0)
-		if err != nil || len(p.Notes) != want {
-			t.Errorf("%q: got %+v, error %v", content, p, err)
+func TestARowOfTotalsIsNoRecord(t *testing.T) {
+	long := strings.Repeat("a,1\n", sampleBytes)
+	for _, c := range []struct {
+		name, rows string
+		records    int
+		note       string
+	}{
+		{"a.csv", "a,1\nb,2\nTotal:,3\n,\n", 2, "line 4 holds the totals"},
+		{"a.csv", "a,1.004\r\nb,20\r\n\"SUM\",21", 2, "line 4 holds the totals"},
+		{"a.csv.gz", "a,1\nb,2\nTotal,3\n", 2, "line 4 holds the totals"},
+		{"a.csv", long + fmt.Sprintln("Total,", sampleBytes), sampleBytes, "holds the totals"},
+		{"a.csv", "a,1\nb,2\nTotal,7\n", 3, "looks like a total"}, // Total is also a chain of gas stations.
+		{"a.csv", "Total,1\na,2\nTotal,3\n", 3, ""},
+		{"a.csv", "a,1\nb,2\nTotal,3\nc,4\n", 4, ""},
+		{"a.csv", "a,1\nb,2\nc,3\n", 3, ""},
+	} {
+		file := writeFile(t, c.name, "name,x\n"+c.rows)
+		p, err := Inspect(t.Context(), openFile, []string{file.Path}, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if notes := strings.Join(p.Notes, "\n"); p.Records != c.records || !strings.Contains(notes, c.note) || (notes == "") != (c.note == "") {
+			t.Errorf("%.40q: got %d records and the notes %q", c.rows, p.Records, notes)
+		}
+	}
+}
+
+func TestSplitLeavesOutARowOfTotals(t *testing.T) {
+	useSmallBlocks(t)
+	const records = 500
+	file := writeFile(t, "a.csv", "shop,visits,sales\n"+strings.Repeat("a,1,2\nb,3,4\n", records/2)+"Total,1000,1500\n")
+	for keeps, want := range map[bool]int{false: records, true: records + 1} {
+		files, _, err := Preparation{KeepsTotals: keeps}.Prepare(t.Context(), openFile, []File{file})
+		if err != nil {
+			t.Fatal(err)
+		}
+		d := Description{Edition: edition.Newest, Files: files, Label: "sales", Predict: "number", Categories: []string{"shop"}, Holdout: 0.2}
+		if d, err = d.Identified(t.Context(), openFile); err != nil {
+			t.Fatal(err)
+		}
+		for _, cache := range []*BlockCache{nil, {Store: newMemoryBlocks(), Threads: 2}} {
+			parts, _ := divideToJSON(t, openFile, d, cache)
+			if got := parts.Train.Records + parts.Test.Records; got != want {
+				t.Errorf("got %d records, want %d", got, want)
+			}
+			if err := parts.Test.Source().Read(t.Context(), openFile, []string{"shop"}, func([]string, *Place) error { return nil }); err != nil {
+				t.Error(err)
+			}
 		}
 	}
 }

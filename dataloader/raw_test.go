@@ -149,6 +149,7 @@ func TestDirectoriesAreTablesOrRecords(t *testing.T) {
 		"text files are a table":   {files: []string{"a/1.txt", "a/_SUCCESS"}, listed: 2},
 		"images win over metadata": {files: []string{"info.json", "a/1.jpg", ".git/x"}, listed: 2, records: 1},
 		"other files are records":  {files: []string{"yes/1.wav", "no/1.wav"}, listed: 2, records: 2},
+		"other image formats":      {files: []string{"a/1.jpg", "a/2.HEIC"}, listed: 2, problem: "a/2.HEIC is an image in an unsupported format"},
 		"classes need directories": {files: []string{"1.jpg"}, listed: 1, problem: "each class must have a subdirectory, as in cat/1.jpg"},
 	} {
 		files := make(map[string]string)
@@ -167,7 +168,7 @@ func TestDirectoriesAreTablesOrRecords(t *testing.T) {
 }
 
 func TestSubsetsThatAreReadAsClassesAreReported(t *testing.T) {
-	dir := writeTree(t, map[string]string{"train/1.jpg": "x", "Val/2.jpg": "x"})
+	dir := writeTree(t, map[string]string{"train/1.jpg": "x", "Val/2.jpg": "x", "bus/3.jpg": "x"})
 	if found, err := source.New(nil, nil).Records(t.Context(), dir, "label"); err != nil || !strings.Contains(strings.Join(found.Notes, ""), "train is read as a class") {
 		t.Errorf("notes %q, error %v", found.Notes, err)
 	}

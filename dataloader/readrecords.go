@@ -62,7 +62,7 @@ func ReadTexts(ctx context.Context, open Opener, d Dataset, columns []string, vi
 // ReadRecords calls visit with the given columns of every record in a file of any format, as strings. Columns are
 // matched by name; the file may have them in any order, and may have others. If bare is set, or the first line of a CSV
 // file names none of the columns, the file has no header and exactly these columns. A file name without a known
-// extension means CSV. It is an error if no record of a JSON file has any of the columns, or if one column is requested from
+// extension means CSV. It is an error if no record of a JSON file has one of the columns, or if one column is requested from
 // a CSV file with several others. wrapError prefixes an error with the position of a field.
 func ReadRecords(
 	ctx context.Context, open Opener, path string, columns []string, bare bool, visit func(fields []string, wrapError func(field int, err error) error) error,
@@ -86,7 +86,7 @@ func ReadRecordsWithJSON(ctx context.Context, open Opener, path string, columns,
 	if bare {
 		r.GivenHeader = columns
 	}
-	presence := presenceCheck{columns: columns, visit: visit, isPresent: make(map[string]bool), verbatim: verbatim, gaps: make(map[string]*gap)}
+	presence := newPresenceCheck(columns, verbatim, visit)
 	err := readStrings(ctx, open, File{Path: path}, r, nil, columns, func(fields []string, _ int64, at *fieldLocator) error {
 		return presence.add(fields, at)
 	})
@@ -138,7 +138,7 @@ func (p Preparation) ReadRecords(ctx context.Context, open Opener, path string, 
 	for _, text := range log.notes {
 		note(text)
 	}
-	presence := presenceCheck{columns: p.Inputs, visit: visit, isPresent: make(map[string]bool), verbatim: p.Verbatim, gaps: make(map[string]*gap)}
+	presence := newPresenceCheck(p.Inputs, p.Verbatim, visit)
 	if r != nil {
 		format, _ := f.format() // An unknown name means CSV.
 		if err := p.checkApplicable(s.name, cmp.Or(in.innerFormat, format, formatCSV)); err != nil {

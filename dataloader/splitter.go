@@ -1,6 +1,7 @@
 package dataloader
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -162,7 +163,9 @@ func (s *splitter) bindLayout(l *tabular.Layout) (err error) {
 		if len(s.features) == 0 && len(s.categories) == 0 && len(s.raw) == 0 {
 			return fmt.Errorf("%s has no features: all columns except the label %q are ignored", l.Name, s.Label)
 		}
-		s.dropUnusable(l)
+		if err := s.dropUnusable(l); err != nil {
+			return err
+		}
 		s.dropPartitionDates(l)
 		if l.VectorLength != nil {
 			lengthOf := func(name string) (int, error) { return l.VectorLength(slices.Index(l.Header, name)) }
@@ -294,7 +297,7 @@ func (s *splitter) check() error {
 	if s.hasConstantLabel() && s.ConstantLabel != nil {
 		s.ConstantLabel()
 	}
-	return s.checkClasses()
+	return cmp.Or(s.checkOffsets(), s.checkClasses())
 }
 
 func (s *splitter) hasConstantLabel() bool {
@@ -306,7 +309,7 @@ func (s *splitter) hasConstantLabel() bool {
 
 func (s *splitter) schema() model.Schema {
 	schema := model.Schema{
-		Edition: s.Edition, Zone: s.Zone, Label: s.Label, Threshold: s.Threshold, Categories: s.Categories, Raw: s.raw,
+		Edition: s.Edition, Zone: s.Zone, Instants: s.instants(), Label: s.Label, Threshold: s.Threshold, Categories: s.Categories, Raw: s.raw,
 		MissingValues: s.MissingValues, Quantities: s.numericOrTimeColumns(), Vocabulary: s.vocabulary(), Weight: s.Weight, Group: s.Group,
 	}
 	if s.Normalize == normalizeTogether {

@@ -192,7 +192,10 @@ type Schema struct {
 	// Edition selects the rules for parsing fields and initializing a model.
 	Edition edition.Edition `json:"edition,omitempty"`
 	// Zone is the time zone for time features, such as Europe/Berlin; see datetime.Zone.
-	Zone     string    `json:"zone,omitempty"`
+	Zone string `json:"zone,omitempty"`
+	// Instants lists the time columns whose training values had offsets from UTC, if there is no Zone. The model has learned
+	// their hours in UTC, and nothing states the zone of a local time, so a local time is an error.
+	Instants []string  `json:"instants,omitempty"`
 	Features []Feature `json:"features"`
 	// Threshold binarizes a numeric label; see ThresholdClasses.
 	Threshold *float32 `json:"threshold,omitempty"`

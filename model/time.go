@@ -16,8 +16,9 @@ var calendarFunctions = []string{"minute", "hour", "day", "weekday", "month", "y
 
 // timeParser configures how a term parses times.
 type timeParser struct {
-	allFormats bool           // see edition.Times; otherwise see datetime.ParseFirstEdition
-	zone       *time.Location // zone to convert instants to; nil means UTC
+	allFormats  bool           // see edition.Times; otherwise see datetime.ParseFirstEdition
+	zone        *time.Location // zone to convert instants to; nil means UTC
+	needsOffset bool           // see Schema.Instants
 }
 
 // ParseCategories parses category definitions under the schema's edition, time zone and date orders.
@@ -34,6 +35,7 @@ func (s Schema) ParseCategories(definitions []string) ([]Category, error) {
 		s.inheritDateOrders(category)
 		for i := range category.Terms {
 			category.Terms[i].parser = parser
+			category.Terms[i].parser.needsOffset = slices.Contains(s.Instants, category.Terms[i].Column)
 			category.Terms[i].useEdition(s.Edition)
 			if term := &category.Terms[i]; s.ListGaps && term.IsList() && !term.Words {
 				term.keepsGaps = true
@@ -41,6 +43,18 @@ func (s Schema) ParseCategories(definitions []string) ([]Category, error) {
 		}
 	}
 	return categories, nil
+}
+
+// NeedsOffset reports whether the term rejects local times; see Schema.Instants.
+func (t Term) NeedsOffset() bool { return t.parser.needsOffset }
+
+// AcceptingLocalTimes returns the category as it is without Schema.Instants. Both give the same keys for instants.
+func (c Category) AcceptingLocalTimes() Category {
+	c.Terms = slices.Clone(c.Terms)
+	for i := range c.Terms {
+		c.Terms[i].parser.needsOffset = false
+	}
+	return c
 }
 
 // inheritDateOrders gives a category's time functions the date order that the schema's categories use for the same
@@ -89,6 +103,10 @@ func (t *Term) readTime(field string) (time.Time, error) {
 	instant, err := datetime.Parse(field, t.Order)
 	if err != nil {
 		return time.Time{}, err
+	}
+	if t.parser.needsOffset && !instant.IsInstant() {
+		return time.Time{}, fmt.Errorf("%.40q has no offset from UTC, but the model was trained on times with offsets; "+
+			"add the offset, as in 2006-01-02T15:04:05+09:00, or train with 'zone' set in the split step", field)
 	}
 	if t.parser.zone == nil {
 		return instant.In(time.UTC), nil

@@ -98,7 +98,7 @@ func (c *CatalogSpec) schemas(data Schema) (t *Towers, err error) {
 		return nil, fmt.Errorf("model: catalog.by: %q is not a category of the data; add it to 'categories' in the split step", c.By)
 	}
 	query := Schema{
-		Edition: data.Edition, Zone: data.Zone, MissingValues: data.MissingValues, Quantities: data.Quantities,
+		Edition: data.Edition, Zone: data.Zone, Instants: data.Instants, MissingValues: data.MissingValues, Quantities: data.Quantities,
 		ListGaps: data.ListGaps, Label: "vector", Target: &Feature{Scale: 1},
 	}
 	item := query

@@ -68,6 +68,7 @@ func (s Schema) join(earlier Schema, isProgram bool) (next Schema, notes []strin
 		note("from: the earlier model uses edition %d and the new one uses edition %d; parameters and normalization carry "+
 			"over, and files are now read by the new rules", earlier.Edition, s.Edition)
 	}
+	next.Instants = slices.Compact(slices.Sorted(slices.Values(slices.Concat(earlier.Instants, s.Instants))))
 	next.Raw = earlier.Raw // The module keeps receiving what it was trained on.
 	for i, c := range s.Raw {
 		if c.Kind == KindJSON && earlier.Raw[i].Kind == KindRawText {

@@ -1,7 +1,6 @@
 package workflow
 
 import (
-	"regexp"
 	"strings"
 	"testing"
 
@@ -60,14 +59,9 @@ func TestRobustIsHiddenFromReleasedCoordinators(t *testing.T) {
 	}
 }
 
-func TestUniqueBeforeSortIsAWarning(t *testing.T) {
+func TestSortFirstIsOptional(t *testing.T) {
 	const latest = "sort: [-at], unique: [user]"
-	w, err := compileTableStep("transform", latest)
-	if err != nil || len(w.Warnings()) != 1 {
-		t.Fatalf("no warning: %v", err)
-	}
-	advice := regexp.MustCompile(`sort_first: \w+`).FindAllString(w.Warnings()[0].Message, -1)
-	for _, settings := range []string{latest + ", " + advice[0], latest + ", " + advice[1], "sort: [-user], unique: [user]"} {
+	for _, settings := range []string{latest, latest + ", sort_first: true", latest + ", sort_first: false"} {
 		if w, err := compileTableStep("transform", settings); err != nil || len(w.Warnings()) > 0 {
 			t.Errorf("%s is invalid, or has a warning: %v", settings, err)
 		}

@@ -49,15 +49,22 @@ func checkNotSplit(dir string, names []string) error {
 		dir, train, fix)
 }
 
-// findImage returns the path of an image in one of the directories or a few levels below, or "". It serves only to
-// improve messages, so it looks at few directories and ignores errors.
-func findImage(tree directory.Tree, queue ...string) string {
+// findImage returns the path of an image in one of the directories or a few levels below, or "".
+func findImage(tree directory.Tree, dirs ...string) string {
+	return findFile(tree, func(file string) bool { return isVisibleImage(path.Base(file)) }, dirs...)
+}
+
+// findFile is findImage for any kind of file. The directories are not part of the table and may be huge, so it looks at few
+// of them and ignores errors.
+func findFile(tree directory.Tree, matches func(file string) bool, queue ...string) string {
 	const maxDirectories = 32
 	queue = slices.Clone(queue)
 	for i := 0; i < min(len(queue), maxDirectories); i++ {
 		files, dirs, _ := tree.List(path.Clean(queue[i]))
-		if found := slices.IndexFunc(files, isVisibleImage); found >= 0 {
-			return path.Join(queue[i], files[found])
+		for _, name := range files {
+			if file := path.Join(queue[i], name); matches(file) {
+				return file
+			}
 		}
 		for _, dir := range dirs[:min(len(dirs), maxDirectories/4)] {
 			if !directory.Hidden(dir) {

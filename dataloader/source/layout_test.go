@@ -30,6 +30,7 @@ func TestSetsOfASplitAreNotClasses(t *testing.T) {
 		"Training/yes/1.wav Test/yes/2.wav":        "set 'data: photos/Training' and 'test: photos/Test',",
 		"train/cat/1.jpg test/2.jpg":               "set 'data: photos/train',",
 		"train/cat/1.jpg train/dog/2.jpg":          "set 'data: photos/train',",
+		"train/1.jpg val/2.jpg":                    "are the sets of a split",
 		"train/steam/1.jpg bus/2.jpg":              "",
 	} {
 		dir := writePhotos(t, names)

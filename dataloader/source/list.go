@@ -22,7 +22,11 @@ type Listing struct {
 	Warnings []string
 	// Unsupported is set if the files cannot be read as a table. A command can still use them.
 	Unsupported error
+	// Incomplete is set if the table would lack records of the directory, or have deleted ones. Before edition.CompleteTables it
+	// is only a warning.
+	Incomplete error
 
+	unlogged     []string // Paths before applyEnclosingLog, if that has changed them
 	hidden       []string // see ListWhole
 	hiddenImages string   // the warning about images that are skipped in favor of a table, if any
 	image        string   // an image in a directory without data files, if any
@@ -117,8 +121,13 @@ func (l *lister) walk(ctx context.Context, root string, tree directory.Tree, pat
 	if len(found.Files) == 0 {
 		l.image = findImage(tree, ".")
 	}
-	l.reportSkipped(root, tree, found)
-	l.reportUnrecognized(root, found.Files, s.unrecognized)
+	if lost := lostData(s, tree, found); len(lost) > 0 {
+		l.failf("%s: the table would lack %s, because only %s would be read; move or convert the files so that they are alike and at the same depth, "+
+			"or select the files to read with a glob pattern", root, abbreviate(lost), abbreviate(found.Files))
+	} else {
+		l.reportSkipped(root, tree, found)
+		l.reportUnrecognized(root, found.Files, s.unrecognized)
+	}
 	if len(found.Merged) > 1 {
 		l.Warnings = append(l.Warnings, fmt.Sprintf("%s: the subdirectories %s are read as one table; to read only one, specify its path",
 			root, abbreviate(found.Merged)))
@@ -175,9 +184,9 @@ func readDelta(ctx context.Context, open dataloader.Opener, root string, tree di
 }
 
 // checkEnclosing detects whether the listed files belong to a table with a transaction log whose root is dir or an
-// ancestor. Files that the user named explicitly, and partitions of a Delta Lake table or a Spark sink, are read with a
-// warning. Other directories are marked as unsupported.
-func (l *lister) checkEnclosing(dir string, isExplicit bool) {
+// ancestor. Files that the user named explicitly, and partitions of a Delta Lake table or a Spark sink, are read by the
+// log if that is possible, and otherwise with a warning. Other directories are marked as unsupported.
+func (l *lister) checkEnclosing(ctx context.Context, name, dir string, isExplicit bool) {
 	if len(l.Paths) == 0 || l.Unsupported != nil {
 		return
 	}
@@ -188,10 +197,12 @@ func (l *lister) checkEnclosing(dir string, isExplicit bool) {
 			if err != nil { // The user may lack access outside the path that they specified.
 				continue
 			}
-			if files, _, err := tree.List("."); err != nil || !format.Matches(files) {
+			files, _, err := tree.List(".")
+			if err != nil || !format.Matches(files) {
 				continue
 			}
 			switch {
+			case l.applyEnclosingLog(ctx, name, dir, format, files):
 			case isExplicit || l.which == topFiles || format == directory.Delta || format == directory.SparkSink:
 				l.Warnings = append(l.Warnings, unappliedLog(dir, &format))
 			default:
@@ -256,11 +267,11 @@ func (l *lister) addMatches(ctx context.Context, name string, files, dirs []stri
 		return noTableError(name, l.image)
 	case len(files) > 0:
 		if dir, ok := parent(files[0]); ok {
-			l.checkEnclosing(dir, true)
+			l.checkEnclosing(ctx, name, dir, true)
 		}
 	case len(dirs) > 0 && isInsideTable(lastSegment(dirs[len(dirs)-1])):
 		if dir, ok := parent(dirs[len(dirs)-1]); ok {
-			l.checkEnclosing(dir, false)
+			l.checkEnclosing(ctx, name, dir, false)
 		}
 	}
 	return nil

@@ -47,6 +47,11 @@ func isClutter(name string) bool {
 	})
 }
 
+// isOtherImage reports whether a file is a photograph in a format that dataloader.IsImage does not accept.
+func isOtherImage(name string) bool {
+	return slices.Contains([]string{".heic", ".heif", ".avif", ".jfif", ".jp2", ".jxl"}, strings.ToLower(path.Ext(name)))
+}
+
 // Records returns the files of a directory that holds one record per file, or no files if the name refers to a table or
 // to anything but one directory. If the directory has images, they are the records. Otherwise all its files are.
 //
@@ -89,6 +94,10 @@ func (f *Files) Records(ctx context.Context, name, label string) (t Table, err e
 		t.Files = append(t.Files, f.describe(members[name], dataloader.AsRecord(hasImages, label, class)))
 		classes[strings.ToLower(class)] = true
 	}
+	if i := slices.IndexFunc(skipped, isOtherImage); i >= 0 && len(t.Files) > 0 && (label == "" || strings.Contains(skipped[i], "/")) {
+		return Table{}, fmt.Errorf("%s: %s is an image in an unsupported format; convert such files to JPEG or PNG, or move them out of the directory",
+			lastSegment(dirs[0]), skipped[i])
+	}
 	isSubset := func(name string) bool { return classes[name] }
 	if label != "" && classes["train"] && slices.ContainsFunc(testNames, isSubset) {
 		t.Notes = append(t.Notes, fmt.Sprintf("%s: the subdirectory train is read as a class; if it holds the training set, "+
@@ -107,6 +116,13 @@ func (f *Files) Records(ctx context.Context, name, label string) (t Table, err e
 		if err := checkNotSplit(lastSegment(dirs[0]), records); err != nil {
 			return Table{}, err
 		}
+	}
+	isClass := func(name string) bool {
+		return !slices.Contains(trainingNames, name) && !slices.Contains(testNames, name)
+	}
+	if label != "" && len(classes) > 1 && classes["train"] && !slices.ContainsFunc(slices.Collect(maps.Keys(classes)), isClass) {
+		return Table{}, fmt.Errorf("%s: its subdirectories are the sets of a split, but would be read as classes; give each class a subdirectory "+
+			"in them, and pass train as 'data' and another set as 'test'", lastSegment(dirs[0]))
 	}
 	return t, nil
 }

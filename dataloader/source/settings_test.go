@@ -49,6 +49,10 @@ func (c settingsCase) check(t *testing.T) {
 	for _, path := range listing.Paths {
 		recorded = append(recorded, &weirv1.InputFile{Path: path})
 	}
+	if listing.Incomplete != nil { // The client refuses the submission.
+		wantError(t, listing.Incomplete, cmp.Or(c.error, "no error"))
+		return
+	}
 	for _, files := range []*source.Files{source.New(nil, nil), source.New(nil, recorded)} {
 		got, err := c.records(t, files, name)
 		if c.error != "" {
@@ -98,7 +102,7 @@ func TestStatedFormat(t *testing.T) {
 		{title: "directory", files: days, header: ab, read: as("tsv"), want: "a|b\n1|2\n3|4"},
 		{title: "glob", files: days, name: "day_*", header: ab, read: as("tsv"), want: "a|b\n1|2\n3|4"},
 		{title: "backup", files: tree{"0": "a\n1\n", "0.bak": "a\n1\n"}, read: as("csv"), want: "a\n1", note: "skipped 0.bak"},
-		{title: "beside a named table", files: tree{"0.csv": "a\n1\n", "1": "a\n2\n"}, read: as("csv"), want: "a\n1", note: "skipped 1"},
+		{title: "beside a named table", files: tree{"0.csv": "a\n1\n", "1": "a\n2\n"}, read: as("csv"), error: "would lack 1,"},
 		{title: "partitions", files: tree{"k=1/0": "a\n5\n", "k=2/0": "a\n6\n"}, read: as("csv"), want: "a|k\n5|1\n6|2"},
 		{title: "tsv splits at tabs", files: tree{"0": "a,b\tc\n1,x\t2\n"}, read: as("tsv"), want: "a,b|c\n1,x|2"},
 		{title: "format overrides the name", files: tree{"0.csv": `{"a":1}`}, read: as("jsonl"), want: "a\n1"},

@@ -20,6 +20,18 @@ type Table struct {
 	Header []string
 	// Notes report what was skipped or inferred.
 	Notes []string
+
+	edition edition.Edition
+}
+
+// addFindings adds the warnings of a listing to the notes, and returns its reason why the files cannot be read.
+func (t *Table) addFindings(l Listing) error {
+	t.Notes = append(t.Notes, l.Warnings...)
+	if l.Incomplete != nil && !t.edition.Has(edition.CompleteTables) {
+		t.Notes = append(t.Notes, l.Incomplete.Error())
+		return l.Unsupported
+	}
+	return cmp.Or(l.Unsupported, l.Incomplete)
 }
 
 // Table returns the data files that the names refer to, by the rules of an edition. The files that the run recorded at
@@ -40,7 +52,7 @@ func (f *Files) Table(ctx context.Context, e edition.Edition, p dataloader.Prepa
 }
 
 func (f *Files) table(ctx context.Context, e edition.Edition, which selection, p dataloader.Preparation, names []string) (t Table, err error) {
-	t.Header = p.Header
+	t.Header, t.edition = p.Header, e
 	for _, name := range names {
 		first := len(t.Files)
 		if err := f.addFiles(ctx, &t, name, which); err != nil {
@@ -72,6 +84,7 @@ func (f *Files) table(ctx context.Context, e edition.Edition, which selection, p
 	addPartitions(root, t.Files)
 	f.expect(t.Files)
 	var notes []string
+	p.KeepsTotals = !e.Has(edition.CheckedLines)
 	t.Files, t.Header, notes, err = p.PrepareWithHeader(ctx, f.Open, t.Files)
 	t.Notes = append(t.Notes, notes...)
 	return t, err
@@ -119,10 +132,14 @@ func (f *Files) addFiles(ctx context.Context, t *Table, name string, which selec
 		if err != nil && flat && len(Select(name, f.submitted)) > 0 {
 			return fmt.Errorf("%s: reading subdirectories requires Weir edition %d, but %s", name, edition.TableDirectories, upgradeAdvice)
 		}
-		if err := cmp.Or(err, listing.Unsupported); err != nil {
+		if listing.unlogged != nil && !t.edition.Has(edition.CompleteTables) {
+			listing.Paths = listing.unlogged
+			listing.Warnings = []string{fmt.Sprintf("%s: the table is read without its log, because %s", name, upgradeAdvice)}
+		}
+		if err := cmp.Or(err, t.addFindings(listing)); err != nil {
 			return err
 		}
-		paths, t.Notes = listing.Paths, append(t.Notes, listing.Warnings...)
+		paths = listing.Paths
 	}
 	f.access.expect(paths)
 	files, dirs, dirContents := groupByDirectory(name, paths)
@@ -156,10 +173,10 @@ func (f *Files) addDirectory(ctx context.Context, t *Table, dir string, paths pa
 		for _, name := range names {
 			t.Files = append(t.Files, f.describe(paths[name], nil))
 		}
-		if !isListed { // A client may have recorded more files than are read.
-			t.Notes = append(t.Notes, l.Warnings...)
+		if isListed {
+			return cmp.Or(err, l.Unsupported)
 		}
-		return cmp.Or(err, l.Unsupported)
+		return cmp.Or(err, t.addFindings(l.Listing)) // A client may have recorded more files than are read.
 	case *format != directory.Delta:
 		return unsupportedError(dir, format)
 	}

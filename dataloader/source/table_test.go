@@ -268,7 +268,13 @@ func TestDirectories(t *testing.T) {
 		{title: "JSON partitions", files: tree{"k=1/a.json": `[{"x":1}]`, "k=b/a.json": `[{"x":2,"k":"own"}]`}, want: "x|k\n1|1\n2|own"},
 		{title: "the file's own column wins", files: tree{"k=1/a.csv": "k,x\n01,1\n", "k=2/a.csv": "x\n2\n"}, want: "k|x\n01|1\n2|2"},
 		{title: "subdirectories", files: tree{"2024/01/a.csv": "x\n1\n", "2025/a.csv": "x\n2\n"}, want: "x\n1\n2", note: "2024/, 2025/ are read as one table"},
-		{title: "skipped subdirectory", files: tree{"a.csv": "x\n1\n", "old/a.csv": "x\n2\n"}, want: "x\n1", note: "skipped old/"},
+		{title: "skipped subdirectory", files: tree{"a.csv": "x\n1\n", "old/a.csv": "x\n2\n"}, error: "would lack old/a.csv"},
+		{title: "partitions beside a file", files: tree{"a.csv": "x\n1\n", "k=1/a.csv": "x\n2\n"}, error: "would lack k=1/a.csv"},
+		{title: "subdirectory of JSON", files: tree{"a.json": `[{"x":1}]`, "more/b.json": `[{"x":2}]`}, error: "would lack more/b.json"},
+		{title: "subdirectory without data", files: tree{"a.csv": "x\n1\n", "docs/a.txt": "text", "README": "", "_SUCCESS": ""}, want: "x\n1", note: "skipped docs/"},
+		{title: "a day in another format", files: tree{"day-1.csv": "x\n1\n", "day-2.json": `[{"x":2}]`}, error: "would lack day-2.json"},
+		{title: "an unsupported compression", files: tree{"oslo.csv": "x\n1\n", "rome.csv.bz2": "BZh"}, error: "would lack rome.csv.bz2"},
+		{title: "archive of the table", files: tree{"day-1.csv": "x\n1\n", "day-1.zip": ""}, want: "x\n1", note: "skipped day-1.zip"},
 		{title: "other formats beside CSV", files: tree{"a.csv": "x\n1\n", "meta.json": "{}"}, want: "x\n1", note: "skipped meta.json"},
 		{title: "added column", files: tree{"1.csv": "x\n1\n", "2.csv": "y,x\na,2\n", "3.csv": "x\n3\n"}, want: "x|y\n1|\n2|a\n3|", note: `1.csv: column "y" is present only in other files`},
 		{title: "renamed column", files: tree{"1.csv": "x,a\n1,1\n", "2.csv": "x,b\n2,2\n"}, error: `2.csv has no column "a"`},
@@ -363,8 +369,10 @@ func TestDeltaTables(t *testing.T) {
 		{title: "truncated commit", files: deltaTable(t, `{"remove":{"pa`), error: "00000000000000000001.json: line 3 is damaged"},
 		{title: "missing commit", files: withoutFile("_delta_log/00000000000000000000.json"), error: "is missing version 0"},
 		{title: "missing file", files: withoutFile("new.parquet"), error: "new.parquet"},
-		{title: "one partition", files: deltaTable(t, ""), name: "k=wrong", want: "x\n3", note: "read without its log"},
-		{title: "explicit files", files: deltaTable(t, ""), name: "o*.parquet", want: "x\n1\n2", note: "read without its log"},
+		{title: "one partition", files: deltaTable(t, ""), name: "k=wrong", want: "x\n3"},
+		{title: "explicit files", files: deltaTable(t, ""), name: "*.parquet", want: "x\n1", note: "skipped old.parquet, uncommitted.parquet"},
+		{title: "only removed files", files: deltaTable(t, ""), name: "o*.parquet", error: "has removed or not committed all selected files"},
+		{title: "one file", files: deltaTable(t, ""), name: "old.parquet", want: "x\n1\n2", note: "read without its log"},
 	} {
 		t.Run(c.title, c.check)
 	}
@@ -378,6 +386,18 @@ func TestCommitsAfterSubmissionAreNotRead(t *testing.T) {
 	}
 	if got, err := read(t, files, root, dataloader.ReadOptions{}); err != nil || got.String() != deltaRecords {
 		t.Errorf("got %q, error %v", got, err)
+	}
+}
+
+func TestEarlierEditionsOnlyWarnOfIncompleteTables(t *testing.T) {
+	const earlier = edition.CompleteTables - 1
+	got, err := readAs(t, earlier, source.New(nil, nil), writeTree(t, tree{"a.csv": "x\n1\n", "old/a.csv": "x\n2\n"}), dataloader.ReadOptions{})
+	if err != nil || got.String() != "x\n1" || !strings.Contains(got.notes, "old/a.csv") {
+		t.Errorf("got %q with notes %q, error %v", got, got.notes, err)
+	}
+	got, err = readAs(t, earlier, source.New(nil, nil), writeTree(t, deltaTable(t, ""))+"/*.parquet", dataloader.ReadOptions{})
+	if err != nil || got.String() != "x\n1\n1\n2\n9" || !strings.Contains(got.notes, "without its log") {
+		t.Errorf("Delta Lake: got %q with notes %q, error %v", got, got.notes, err)
 	}
 }
 
@@ -403,8 +423,7 @@ func TestEditionTwoKeepsItsRules(t *testing.T) {
 	}
 }
 
-// Workflows from editions that did not read these columns must keep running.
-func TestSplitDropsUnusableNewColumns(t *testing.T) {
+func TestOnlyEarlierEditionsDropUnusableNewColumns(t *testing.T) {
 	root := writeTree(t, tree{"k=a/n=1/1.csv": "x,y\n1,1\n2,2\n", "k=b/n=2/2.csv": "x,y,late,word\n3,3,,w\n", "k=b/n=2/3.csv": "x,y,late,word\n4,4,6,w\n"})
 	got, err := read(t, submit(t, root), root, dataloader.ReadOptions{})
 	if err != nil {
@@ -420,7 +439,7 @@ func TestSplitDropsUnusableNewColumns(t *testing.T) {
 	} {
 		var features, unused []string
 		data, _, err := dataloader.Describe(t.Context(), source.Open, dataloader.Description{
-			Edition: edition.Newest, Files: got.files, Label: "y", Predict: "number", Missing: c.missing, Categories: c.categories,
+			Edition: edition.CompleteTables - 1, Files: got.files, Label: "y", Predict: "number", Missing: c.missing, Categories: c.categories,
 			Unused: func(column string) { unused = append(unused, column) },
 		})
 		for _, f := range data.Schema.Features {
@@ -429,6 +448,10 @@ func TestSplitDropsUnusableNewColumns(t *testing.T) {
 		if err != nil || strings.Join(features, " ") != c.features || strings.Join(unused, " ") != c.unused {
 			t.Errorf("%+v: features %q, unused %q, error %v", c, features, unused, err)
 		}
+		_, _, err = dataloader.Describe(t.Context(), source.Open, dataloader.Description{
+			Edition: edition.Newest, Files: got.files, Label: "y", Predict: "number", Missing: c.missing, Categories: c.categories,
+		})
+		wantError(t, err, fmt.Sprintf("column %q comes from directory names or later files", strings.Fields(c.unused)[0]))
 	}
 }
 
@@ -488,7 +511,7 @@ func TestBucketPrefixes(t *testing.T) {
 	}
 	const hive = "x|k\n1|a b\n2|c/d"
 	for name, want := range map[string]string{
-		"hive/": hive, "hive/*/": hive, "hive/*/*.csv": hive, "flat/": "x\n1", "delta/": deltaRecords,
+		"hive/": hive, "hive/*/": hive, "hive/*/*.csv": hive, "flat/*.csv": "x\n1", "delta/": deltaRecords,
 		"a//b/1.csv": "x\n1", "a//b/*.csv": "x\n1", "a//b/": "x\n1", "a//": "x\n1", "a/": "x\n1", "/lead/": "x\n1",
 		"mixed/": "x\n1\n2", "parts/": "x|k\n1|a",
 	} {
@@ -496,10 +519,10 @@ func TestBucketPrefixes(t *testing.T) {
 			t.Errorf("%s: got %q, error %v", name, got, err)
 		}
 	}
-	if listing, err := source.List(t.Context(), url("flat/")); err != nil || !strings.Contains(strings.Join(listing.Warnings, ""), "skipped old/") {
+	if listing, err := source.List(t.Context(), url("flat/")); err != nil || !strings.Contains(fmt.Sprint(listing.Incomplete), "old/1.csv") {
 		t.Errorf("got %+v, error %v", listing, err)
 	}
-	tableCase{want: "x\n1", note: "differs only in repeated slashes"}.checkAt(t, source.New(nil, nil), url("twice/"), "")
+	tableCase{error: "differs only in repeated slashes"}.checkAt(t, source.New(nil, nil), url("twice/"), "")
 	for i, c := range writerCases(t) {
 		c.checkAt(t, source.New(nil, nil), url(fmt.Sprintf("writer//%d/%s", i, c.name)), "")
 	}

@@ -57,19 +57,20 @@ func writerCases(t *testing.T) []tableCase {
 		}},
 		{title: "many other files", files: sidecars, want: "x\n1", note: "and 17 more (not recognized"},
 		{title: "backup", files: with("a.parquet.bak", x("9")), want: "x\n1", note: "skipped a.parquet.bak"},
-		{title: "unknown format", files: tree{"d=1/a.pq": x("1"), "d=2/a.orc": "ORC"}, want: "x|d\n1|1", note: "skipped d=2/a.orc"},
+		{title: "unknown format", files: tree{"d=1/a.pq": x("1"), "d=2/a.orc": "ORC"}, error: "would lack d=2/a.orc"},
+		{title: "subdirectory", files: with("more/b.pq", x("2")), error: "would lack more/b.pq"},
 		{title: "sink", files: sink, want: "x|k\n1|a b/\n2|c", note: "skipped k=c/part-0.parquet, k=c/part-2.parquet, which"},
-		{title: "partition of a sink", files: sink, name: "k=c/", want: "x\n8\n2\n9", note: "without its log"},
+		{title: "partition of a sink", files: sink, name: "k=c/", want: "x\n2", note: "has not committed"},
 		{title: "sink of JSON", want: "x\n1", note: "skipped s/b.json", files: tree{
 			"s/_spark_metadata/0": sinkBatch("add", "a.json"), "s/a.json": `{"x":1}`, "s/b.json": `{"x":9}`,
 		}},
-		{title: "lost file", files: with("_spark_metadata/0", sinkBatch("add", "a.parquet", "b.parquet")), want: "x\n1", note: "skipped: b.parquet"},
+		{title: "lost file", files: with("_spark_metadata/0", sinkBatch("add", "a.parquet", "b.parquet")), error: "skipped: b.parquet"},
 		{title: "lost batch", files: with("_spark_metadata/1", "v1"), error: "batch 0 is missing"},
 		{title: "truncated batch", files: with("_spark_metadata/0", "v1\n{\"pa"), error: "line 2 is damaged"},
 		{title: "later version", files: with("_spark_metadata/0", "v2"), error: "not the version v1"},
 		{title: "nothing committed", files: with("_spark_metadata/0", "v1"), error: "no data file is committed"},
 		{title: "Databricks", files: databricks, want: "x|k\n1|a\n2|a", note: "has not committed"},
-		{title: "glob of Databricks", files: databricks, name: "k=a/*old.parquet", want: "x\n7", note: "without its log"},
+		{title: "glob of Databricks", files: databricks, name: "k=a/*.parquet", want: "x\n1\n2", note: "has not committed"},
 		{title: "damaged marker", files: with("_committed_1", "{"), error: "_committed_1: the marker is damaged"},
 	}
 }
@@ -135,8 +136,8 @@ func TestPythonSubmitsTheSameTables(t *testing.T) {
 func TestOmissionsAreReported(t *testing.T) {
 	one := parquetOf(t, "x", "1")
 	for _, c := range []tableCase{
-		{title: "partition", files: tree{"d=1/a.pq": one, "d=1/a.orc": "", "d=2/a.orc": ""}, want: "x|d\n1|1", note: "nothing is read from d=2/;"},
-		{title: "beside images", files: tree{"a.pq": one, "cat/1.jpg": "", "old/a.pq": one}, want: "x\n1", note: "skipped old/;"},
+		{title: "partition", files: tree{"d=1/a.pq": one, "d=1/a.orc": "", "d=2/a.orc": ""}, error: "would lack d=2/a.orc,"},
+		{title: "beside images", files: tree{"a.pq": one, "cat/1.jpg": "", "old/a.txt": ""}, want: "x\n1", note: "skipped old/;"},
 		{title: "Parquet in a zip", files: tree{"a.zip": zipped(t, tree{"a.c000": one, "_SUCCESS": ""})}, want: "x\n1"},
 		{title: "rest of a zip", files: tree{"a.zip": zipped(t, tree{"a.parquet": one, "b.pq": one})}, want: "x\n1", note: `such as "b.pq"`},
 	} {

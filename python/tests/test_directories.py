@@ -18,5 +18,4 @@ def test_parquet_without_an_extension_is_uploaded(tmp_path):
         (tmp_path / name).write_bytes(content)
     assert not directories.record_files(tmp_path)
     (tmp_path / "k=b/part.parquet").touch()
-    with pytest.warns(UserWarning, match="skipped k=b/NOTES"):
-        assert [path.name for path in directories.all_files(tmp_path)] == ["000_0", "001_0", "part.parquet"]
+    assert [path.name for path in directories.all_files(tmp_path)] == ["000_0", "001_0", "NOTES", "part.parquet"]

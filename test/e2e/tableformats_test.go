@@ -114,7 +114,13 @@ func TestTablesInDirectories(t *testing.T) {
 	saveFiles(t, delta, map[string]string{"_delta_log/00000000000000000002.json": add("b.parquet", "north")})
 	submit(delta, 120)
 
-	if r := submit(hive, 60); !strings.Contains(r.stderr, "skipped old/") || !strings.Contains(r.stdout, "decimal comma") {
+	if r := c.weir(t, "submit", spec, "-p", "data="+hive); r.code == 0 || !strings.Contains(r.stderr, "would lack old/a.csv") {
+		t.Errorf("a subdirectory beside the partitions: %+v", r)
+	}
+	if err := os.RemoveAll(filepath.Join(hive, "old")); err != nil {
+		t.Fatal(err)
+	}
+	if r := submit(hive, 60); !strings.Contains(r.stdout, "decimal comma") {
 		t.Errorf("no warnings: %+v", r)
 	}
 	if r := c.weir(t, "data", "add", "partitioned-rents", hive); r.code != 0 {

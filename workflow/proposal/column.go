@@ -154,9 +154,6 @@ func (p *Proposal) addTime(c dataloader.Column) {
 	if p.usesElapsed && c.Distinct > 1 {
 		p.Categories = append(p.Categories, Decision{c.TimeTerm("elapsed"), cmp.Or(why, "The time itself as a number, for trends.")})
 	}
-	if c.Offset != "" {
-		p.zonedColumns = append(p.zonedColumns, c)
-	}
 	if c.Sorted && c.Distinct > 1 && p.Order == "" && p.Group == "" {
 		p.Order = c.Name
 	}

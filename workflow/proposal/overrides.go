@@ -100,14 +100,6 @@ func (p *Proposal) ColumnWarnings(settings map[string]string) (warnings []string
 			warnings = append(warnings, fmt.Sprintf("column %s: categorical, but used as a number; add it to 'categories'", oneLine(name)))
 		}
 	}
-	for _, c := range p.zonedColumns {
-		if settings["split.zone"] == "" && (!hasCategories || slices.Contains(read, c.Name)) {
-			warnings = append(warnings, fmt.Sprintf("column %s: its times have offsets such as %s and are converted to UTC, so the same local time without "+
-				"an offset gets a different prediction; always send the offset, or set 'zone' in the split step to the local time zone; "+
-				"in Python, for example, pass settings={'split.zone': 'Asia/Tokyo'}",
-				oneLine(c.Name), c.Offset))
-		}
-	}
 	for _, name := range p.markedCodes {
 		if settings["split.missing_values"] == "" {
 			warnings = append(warnings, workflow.CodeWarning(oneLine(name), slices.Concat(p.markers, p.MissingValues)))

@@ -56,6 +56,8 @@ type FileOptions struct {
 	// Separator is empty if the header determines it.
 	Separator string `json:"separator,omitempty"`
 	SkipLines int    `json:"skip_lines,omitempty"`
+	// FooterLine, if not 0, is the line of a row of totals, at which the records end.
+	FooterLine int `json:"footer_line,omitempty"`
 	// CarriageReturns means that lines end in a carriage return alone.
 	CarriageReturns bool `json:"carriage_returns,omitempty"`
 	// DecimalComma and DecimalPoint are the indexes of the columns whose numbers are rewritten to the form 1234.5.

@@ -58,8 +58,9 @@ type Layout struct {
 	Weight, Group string
 	Definitions   []model.Category // the argument of BindCategories
 	Categories    *model.Keys
-	Keys          []uint64 // category keys of the last record
-	caches        []*Cache // for each categorical column; nil where parsing is as fast as a lookup
+	Keys          []uint64      // category keys of the last record
+	caches        []*Cache      // for each categorical column; nil where parsing is as fast as a lookup
+	timeTerms     []*model.Term // for each categorical column, a term that reads it as times, or nil
 	// Markers are the strings that denote a missing value. Quantities are the categorical columns that hold only
 	// numbers or times, in which placeholders such as "?" are missing too. NumericLabels means that the same applies to
 	// the label, except for the strings in Classes.
@@ -179,8 +180,10 @@ func (l *Layout) BindCategories(categories []model.Category) (err error) {
 	l.caches = make([]*Cache, n)
 	l.Nominal = make([]bool, n)
 	l.Separable = make([]bool, n)
+	l.timeTerms = make([]*model.Term, n)
 	for i := range l.caches {
 		column := l.Header[l.Categories.Place(i)]
+		l.timeTerms[i] = timeTermOf(categories, column)
 		l.Nominal[i] = anyTerm(categories, column, model.Term.TakesNames)
 		l.Separable[i] = len(l.Categories.Values(i)) == 1 && !anyTerm(categories, column, needsWholeField)
 		if !l.Categories.HasLists() && anyTerm(categories, column, needsParsing) {
@@ -208,6 +211,18 @@ func anyTerm(categories []model.Category, column string, match func(model.Term) 
 	return slices.ContainsFunc(categories, func(c model.Category) bool {
 		return slices.ContainsFunc(c.Terms, func(t model.Term) bool { return t.Column == column && match(t) })
 	})
+}
+
+// timeTermOf returns a term that reads the column as times, or nil.
+func timeTermOf(categories []model.Category, column string) *model.Term {
+	for _, c := range categories {
+		for i, t := range c.Terms {
+			if t.Column == column && t.TakesTimes() {
+				return &c.Terms[i]
+			}
+		}
+	}
+	return nil
 }
 
 // needsParsing reports whether a term parses its field as a time or a number.

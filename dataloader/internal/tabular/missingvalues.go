@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/text/datetime"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -16,6 +17,9 @@ type ColumnTraits struct {
 	HasNA, HasEmpty bool // whether the column contains "NA" (model.AmbiguousMarker), and an empty field
 	// HasPlaceholder is exact only without HasWords.
 	HasPlaceholder bool
+	// These are set only if a term reads the column as times: whether a time has an offset from UTC other than zero, and
+	// whether one is a local time.
+	HasOffset, HasLocalTime bool
 }
 
 // Merge adds the traits of other values.
@@ -24,6 +28,15 @@ func (t *ColumnTraits) Merge(other *ColumnTraits) {
 	t.HasNA = t.HasNA || other.HasNA
 	t.HasEmpty = t.HasEmpty || other.HasEmpty
 	t.HasPlaceholder = t.HasPlaceholder || other.HasPlaceholder
+	t.HasOffset = t.HasOffset || other.HasOffset
+	t.HasLocalTime = t.HasLocalTime || other.HasLocalTime
+}
+
+func (t *ColumnTraits) addTime(text string, order datetime.Order) {
+	if at, err := datetime.Parse(strings.TrimSpace(text), order); err == nil {
+		t.HasOffset = t.HasOffset || at.HasOffset()
+		t.HasLocalTime = t.HasLocalTime || !at.IsInstant()
+	}
 }
 
 func (t *ColumnTraits) add(text string, markers *model.Markers) {
@@ -91,8 +104,18 @@ func (l *Layout) MaskSentinels(numbers []float32) int {
 func (l *Layout) SetCategory(i int, field string) error {
 	if l.Traits != nil {
 		l.Traits[i].add(field, &l.Markers)
+		if term := l.timeTerms[i]; term != nil {
+			l.Traits[i].addTime(field, term.Order)
+		}
 	}
 	return l.Categories.Set(i, field)
+}
+
+// NoteOffset records that the times of categorical column i are in a zone other than UTC, although their text has no offset.
+func (l *Layout) NoteOffset(i int) {
+	if l.Traits != nil && l.timeTerms[i] != nil {
+		l.Traits[i].HasOffset = true
+	}
 }
 
 // checkLabel rejects a label that denotes a missing value, unless it is one of Classes.

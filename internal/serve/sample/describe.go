@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -48,6 +49,9 @@ func Describe(s *model.Signature, schema *model.Schema, record map[string]string
 		in.Example = exampleOf(port, in, field, ok)
 		if !ok && isFeature {
 			in.Example = humanize.ThreeDigits(in.Mean)
+		}
+		if !ok && len(in.Known) == 0 && schema != nil && slices.Contains(schema.Instants, port.Name) {
+			in.Example = `"2006-01-02T15:04:00+01:00"`
 		}
 		d.Takes = append(d.Takes, in)
 	}

@@ -15,10 +15,14 @@ import (
 type Time struct {
 	at        time.Time // in UTC
 	isInstant bool
+	hasOffset bool
 }
 
 // IsInstant reports whether the time is an instant, as opposed to a clock time without a zone.
 func (t Time) IsInstant() bool { return t.isInstant }
+
+// HasOffset reports whether the time was written with an offset from UTC other than zero.
+func (t Time) HasOffset() bool { return t.hasOffset }
 
 // In returns the local time in zone. A wall-clock time is returned unchanged.
 func (t Time) In(zone *time.Location) time.Time {
@@ -149,5 +153,5 @@ func (p *parts) time() (Time, bool) {
 		}
 	}
 	at := time.Date(p.year, time.Month(p.month), p.day, p.hour, p.minute, p.second-p.offset, 0, time.UTC)
-	return Time{at, p.hasOffset}, true
+	return Time{at: at, isInstant: p.hasOffset, hasOffset: p.offset != 0}, true
 }

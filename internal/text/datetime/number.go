@@ -141,5 +141,5 @@ func sinceEpoch(text string) (Time, error) {
 	if whole[0] == '-' && strings.Trim(fraction, "0") != "" {
 		t = t.Add(-1) // A negative fraction belongs to the previous second.
 	}
-	return Time{t, true}, nil
+	return Time{at: t, isInstant: true}, nil
 }

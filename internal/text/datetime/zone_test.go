@@ -58,10 +58,10 @@ func TestInstantAndClockConversions(t *testing.T) {
 }
 
 // instantOf returns at as an instant.
-func instantOf(at time.Time) Time { return Time{at.UTC(), true} }
+func instantOf(at time.Time) Time { return Time{at: at.UTC(), isInstant: true} }
 
 // wallClockOf returns the wall-clock time of at in its location, without a zone.
 func wallClockOf(at time.Time) Time {
 	_, offset := at.Zone()
-	return Time{at.Add(time.Duration(offset) * time.Second).UTC(), false}
+	return Time{at: at.Add(time.Duration(offset) * time.Second).UTC()}
 }

@@ -309,7 +309,9 @@ def upload_names(cluster: API, root: Path, files: list[Path]) -> str:
 def _upload_tree(cluster: API, root: Path, files: list[Path]) -> str:
     """Upload a table with subdirectories as an archive. Large tables are sampled by file, unless they have a transaction log."""
     if not directories.table_format(root):
-        files = files[:: 1 + sum(file.stat().st_size for file in files) // PROFILE_BYTES]
+        stride = 1 + sum(file.stat().st_size for file in files) // PROFILE_BYTES
+        if stride > 1:  # A partition of which the sample has only other files would look lost.
+            files = ([file for file in files if directories.is_data(file)] or files)[::stride]
     tar = frames.temp_directory() / "table.tar"
     with tarfile.open(tar, "w", dereference=True) as archive:
         for file in files:
@@ -337,8 +339,7 @@ def _find_required(path: Path) -> list[Path]:
         raise FileNotFoundError(f"{path}: no such file")
     _check_list_size(path, found)
     directories.check_enclosing(found)
-    directories.check_unapplied_commits(path, found)
-    return found
+    return directories.without_uncommitted(path, found)
 
 
 def _check_list_size(path: Path, files: list[Path]) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import re
 import warnings
+from contextlib import suppress
 from itertools import chain, takewhile
 from pathlib import Path
 
@@ -86,24 +87,19 @@ def _visible(directory: Path, ancestors: tuple[Path, ...]) -> list[Path]:
 
 
 def files_of(directory: Path) -> list[Path]:
-    """Return a directory's files, without uncommitted ones. If none is a data file, include those of its subdirectories."""
-    unrecognized: list[Path] = []
-    files = _walk(directory, (), unrecognized)
-    if table_format(directory):
-        return files
-    if unrecognized and any(is_data(file) for file in files):
-        names = _abbreviate([file.relative_to(directory).as_posix() for file in unrecognized])
-        advice = "if such files hold records, rename or convert them to a supported format"
-        warnings.warn(f"{directory}: skipped {names} (not recognized as data); {advice}", stacklevel=2)
-    return _committed(directory, files)
+    """Return a directory's files, without uncommitted ones, and those of its subdirectories that may hold records."""
+    files = _walk(directory, ())
+    return files if table_format(directory) else _committed(directory, files)
 
 
 def _committed(directory: Path, files: list[Path]) -> list[Path]:
-    """Apply the commit logs. If they yield no table, return them with all files, so that a step that needs one reports why."""
+    """Apply the commit logs. If they yield no complete table, return them with all files, so that a step reports why."""
     data = [file for file in files if _may_be_data(file)]
     try:
         excluded, missing = commitlogs.apply(directory, data)
     except commitlogs.DamagedLogError:
+        return _visible(directory, ())
+    if missing:
         return _visible(directory, ())
     if excluded:
         names = _abbreviate([file.relative_to(directory).as_posix() for file in sorted(excluded)])
@@ -111,12 +107,6 @@ def _committed(directory: Path, files: list[Path]) -> list[Path]:
             warnings.warn(f"{directory}: no data file is committed (found {names}); wait for the writer to commit", stacklevel=3)
             return _visible(directory, ())
         warnings.warn(f"{directory}: skipped {names}, which the writer has not committed or has removed", stacklevel=3)
-    if missing:
-        warnings.warn(
-            f"{directory}: {commitlogs.SINK_LOG} lists files that are missing or skipped: {_abbreviate(missing)}; "
-            "restore them unless they were deleted on purpose",
-            stacklevel=3,
-        )
     return [file for file in files if file not in excluded]
 
 
@@ -125,31 +115,39 @@ def _abbreviate(names: list[str]) -> str:
     return listed if len(names) <= MAX_LISTED else f"{listed} and {len(names) - MAX_LISTED} more"
 
 
-def _walk(directory: Path, ancestors: tuple[Path, ...], unrecognized: list[Path]) -> list[Path]:
-    """Select files by name and content. Append to unrecognized those that are left out although they may hold records."""
+def _walk(directory: Path, ancestors: tuple[Path, ...]) -> list[Path]:
+    """Select files by name and content. They include those that a table would lose, so that a step that reads it can refuse."""
     if table_format(directory):
         return sorted(path for path in directory.rglob("*") if path.is_file())
     entries = sorted(path for path in directory.iterdir() if not is_hidden(path))
-    files = []
-    for path in filter(Path.is_file, entries):
-        if not ancestors or is_data(path) or FALLBACK.search(path.name):
-            files.append(path)
-        elif not AUXILIARY.search(path.name):
-            unrecognized.append(path)
+    files = [path for path in entries if path.is_file() and (not ancestors or _may_hold_records(path))]
     ancestors = (*ancestors, directory.resolve())
     subdirectories = [path for path in entries if path.is_dir() and path.resolve() not in ancestors]
     if not any(is_data(path) for path in files):
-        return files + [path for subdirectory in subdirectories for path in _walk(subdirectory, ancestors, unrecognized)]
-    if image := next((path for subdirectory in subdirectories for path in subdirectory.glob("*") if IMAGE.search(path.name)), None):
+        return files + [path for subdirectory in subdirectories for path in _walk(subdirectory, ancestors)]
+    skipped = []
+    for subdirectory in subdirectories:
+        below = _walk(subdirectory, ancestors) if os.access(subdirectory, os.R_OK | os.X_OK) else []
+        if any(is_data(path) for path in below):
+            files += below
+        else:
+            skipped.append(subdirectory)
+    if image := next((path for subdirectory in skipped for path in subdirectory.glob("*") if IMAGE.search(path.name)), None):
         table = next(path.name for path in files if is_data(path))
         warnings.warn(
             f"{directory} is read as the table {table}, so images such as {image.relative_to(directory)} are skipped; "
             "to read the images, move the table out of the directory",
             stacklevel=2,
         )
-    elif subdirectories:
-        warnings.warn(f"{directory}: skipped subdirectories such as {subdirectories[0].name}; use a glob to include them", stacklevel=2)
+    elif skipped:
+        warnings.warn(f"{directory}: skipped subdirectories such as {skipped[0].name}; use a glob to include them", stacklevel=2)
     return files
+
+
+def _may_hold_records(file: Path) -> bool:
+    if DATA.search(file.name) or FALLBACK.search(file.name):
+        return True
+    return not any(pattern.search(file.name) for pattern in (AUXILIARY, IMAGE, LEFTOVER))
 
 
 def is_hidden(path: Path) -> bool:
@@ -159,19 +157,36 @@ def is_hidden(path: Path) -> bool:
     return path.name.startswith(".")
 
 
-def check_unapplied_commits(path: Path, files: list[Path]) -> None:
-    """Warn if path selects files of Spark or Databricks, but not the directory that has their commit log."""
+def without_uncommitted(path: Path, files: list[Path]) -> list[Path]:
+    """Apply the commit log of Spark or Databricks if path selects some of their files, but not the directory with the log."""
     first = files[0].absolute()
     if not first.name.startswith("part-"):
-        return
+        return files
     for directory in first.parents:
         is_above = len(directory.parts) < len(path.absolute().parts)
         has_markers = directory == first.parent and "-tid-" in first.name and any(directory.glob("_*ted_[0-9]*"))
         if is_above and (has_markers or (directory / commitlogs.SINK_LOG).is_dir()):
-            warnings.warn(f"{directory}: the table is read without its log, so uncommitted records may be included", stacklevel=2)
-            return
+            return _apply_enclosing_log(directory, path, files)
         if "=" not in directory.name:
-            return
+            break
+    return files
+
+
+def _apply_enclosing_log(directory: Path, path: Path, files: list[Path]) -> list[Path]:
+    absolute = [file.absolute() for file in files]
+    excluded = None
+    if not path.is_file() and all(file.is_relative_to(directory) for file in absolute):
+        with suppress(commitlogs.DamagedLogError):
+            excluded, _ = commitlogs.apply(directory, absolute)
+    if excluded is None:
+        warnings.warn(f"{directory}: the table is read without its log, so uncommitted records may be included", stacklevel=3)
+        return files
+    names = _abbreviate([file.relative_to(directory).as_posix() for file in sorted(excluded)])
+    if len(excluded) == len(files):
+        raise NoTable(f"{directory}: the log has removed or not committed all selected files ({names}); select files of the current version")
+    if excluded:
+        warnings.warn(f"{directory}: skipped {names}, which the writer has not committed or has removed", stacklevel=3)
+    return [file for file in files if file.absolute() not in excluded]
 
 
 def check_enclosing(files: list[Path]) -> None:

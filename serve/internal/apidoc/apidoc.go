@@ -94,6 +94,9 @@ func (e *Endpoint) medians() map[string]string {
 
 // timeExample returns a date, with a time of day only if one of the column's terms reads it.
 func timeExample(terms []model.Term) string {
+	if slices.ContainsFunc(terms, model.Term.NeedsOffset) {
+		return `"2024-12-31T15:04:00+01:00"`
+	}
 	if slices.ContainsFunc(terms, func(t model.Term) bool { return t.Function == "hour" || t.Function == "minute" }) {
 		return `"2024-12-31 15:04"`
 	}

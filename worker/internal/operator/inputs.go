@@ -7,13 +7,22 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/runtime/imported"
 	"github.com/weir-ml/weir/internal/runtime/scoring"
 	"github.com/weir-ml/weir/model"
 )
 
-// checkInputs looks for the inputs of an imported model in a table. In formats such as JSON Lines, a column that no
-// record has would otherwise be read as missing values.
+// requireColumns fails if no record of a table has one of a model's inputs. In formats such as JSON Lines, the column would
+// otherwise be read as missing values.
+func requireColumns(ctx context.Context, step Step, open dataloader.Opener, source dataloader.Source, columns []string) error {
+	if !edition.Edition(step.Spec.GetEdition()).Has(edition.CompleteTables) {
+		return nil
+	}
+	return source.RequireColumns(ctx, open, columns)
+}
+
+// checkInputs is requireColumns for an imported model, whose columns may not have been named.
 func checkInputs(ctx context.Context, step Step, open dataloader.Opener, source dataloader.Source, info scoring.Info) error {
 	names, err := source.Names(ctx, open)
 	if err != nil {
@@ -32,6 +41,9 @@ func checkInputs(ctx context.Context, step Step, open dataloader.Opener, source 
 		return fmt.Errorf("the data has none of the model's columns (%.100s); columns are matched by name, so specify 'columns' %s",
 			strings.Join(absent, ", "), imported.NamingHint)
 	default:
+		if err := requireColumns(ctx, step, open, source, absent); err != nil {
+			return err
+		}
 		step.Notes.Notef("the data lacks the model's columns %.200s; add them, or rename them with a transform step", strings.Join(absent, ", "))
 	}
 	return nil

@@ -57,7 +57,7 @@ func TestRobustScalingWithAnUnusedPartitionColumn(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	outputs, err := newTables(t).run(edition.Newest, operator.Split, directory, `{"label": "y", "holdout": 0.2, "hold_out": "last", "robust": true}`)
+	outputs, err := newTables(t).run(edition.CompleteTables-1, operator.Split, directory, `{"label": "y", "holdout": 0.2, "hold_out": "last", "robust": true}`)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -52,9 +52,12 @@ func runPredict(ctx context.Context, step Step, config workflow.PredictConfig) (
 	}
 	p.source.JSON = p.info.JSON
 	if config.Model.IsImported() {
-		if err := checkInputs(ctx, step, p.open, p.source, p.info); err != nil {
-			return nil, DataError(err)
-		}
+		err = checkInputs(ctx, step, p.open, p.source, p.info)
+	} else {
+		err = requireColumns(ctx, step, p.open, p.source, p.info.Columns())
+	}
+	if err != nil {
+		return nil, DataError(err)
 	}
 	source, files := p.source, p.source.Files
 	p.omitsInvalid = edition.Edition(step.Spec.GetEdition()).Has(edition.MissingPredictions)

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"slices"
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
@@ -176,6 +177,10 @@ func tableFor(ctx context.Context, step Step, name string, trained model.Trained
 			"add the label, or set header: [NAMES]", path.Base(table.Files[0].Path), len(table.Header), len(schema.Read.Header), schema.Label))
 	}
 	data, err := dataloader.DescribeLikeWithHeader(ctx, step.files().Open, table.Files, table.Header, schema)
+	if err == nil {
+		categories, _ := model.ParseCategories(schema.Categories) // Describing the files has parsed them.
+		err = requireColumns(ctx, step, step.files().Open, data.Source(), slices.Concat(p.Inputs, model.Columns(categories), schema.RawNames()))
+	}
 	if err != nil {
 		return data, DataError(err)
 	}

@@ -23,6 +23,9 @@ import (
 var Transform = define("transform", runTransform)
 
 func runTransform(ctx context.Context, step Step, config workflow.TransformConfig) (map[string]any, error) {
+	if config.HidesSort() && edition.Edition(step.Spec.GetEdition()).Has(edition.SortedUnique) {
+		config.SortFirst = new(true)
+	}
 	// Parquet needs the type of a new column before its values exist. Almost all values fit a float64. If a value does
 	// not, the step starts again with a wider type.
 	widened := make(map[string]dataloader.Storage)

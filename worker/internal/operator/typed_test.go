@@ -213,11 +213,20 @@ func TestTransformWarnsOfSurprisingOrders(t *testing.T) {
 		`{"sort": ["-reader"], "unique": ["reader"]}`:                    "",
 		`{"sort": ["fee"]}`: `is sorted as strings, so 10 precedes 9, because "free"`,
 	} {
-		outputs, err := tables.run(edition.Newest, operator.Transform, data, settings)
+		outputs, err := tables.run(edition.SortedUnique-1, operator.Transform, data, settings)
 		notes, _ := outputs["notes"].([]string)
 		if got := strings.Join(notes, "\n"); err != nil || (want == "") != (got == "") || !strings.Contains(got, want) {
 			t.Errorf("%s: got %q, %v; want %s", settings, got, err, want)
 		}
+	}
+}
+
+func TestUniqueKeepsTheFirstRecordInSortedOrder(t *testing.T) {
+	tables := newTables(t)
+	data := tables.write("loans.csv", loans)
+	got, err := tables.column(edition.Newest, data, `{"sort": ["-lent"], "unique": ["reader"], "columns": ["n"]}`)
+	if want := "3 4 2"; err != nil || strings.Join(got, " ") != want {
+		t.Errorf("got %q, %v; want %s", got, err, want)
 	}
 }
 

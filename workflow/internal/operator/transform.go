@@ -50,32 +50,17 @@ const autoName = "auto"
 // KeepsFormat reports whether the format of the data selects the name of the output table.
 func (c *TransformConfig) KeepsFormat() bool { return c.To == autoName }
 
-// HidesSort reports whether the settings appear to keep the first record of each key in sorted order, although they
-// keep the first in file order.
+// HidesSort reports whether the settings appear to keep the first record of each key in sorted order, but do not set
+// SortFirst.
 func (c *TransformConfig) HidesSort() bool {
 	return c.SortFirst == nil && len(c.Unique) > 0 && len(c.Group) == 0 && slices.ContainsFunc(c.Sort, func(key string) bool {
 		return !slices.Contains(c.Unique, key) && !slices.Contains(c.Unique, strings.TrimPrefix(key, "-"))
 	})
 }
 
-// UniqueBeforeSort is the warning for settings of which HidesSort is true.
+// UniqueBeforeSort is the warning for settings of which HidesSort is true, before edition.SortedUnique.
 const UniqueBeforeSort = "'unique' is applied before 'sort', so it keeps the first record of each key in file order; " +
 	"add 'sort_first: true' to keep the first record in sorted order, or 'sort_first: false' to keep this behavior"
-
-// warnOfUniqueOrder warns if the sort of a transform step does not affect which records unique keeps.
-func warnOfUniqueOrder(step syntax.Field, p *syntax.Reporter) {
-	values := func(list *syntax.Node) (values []string) {
-		for i := 0; list != nil && i < len(list.Items); i++ {
-			values = append(values, list.Items[i].Text)
-		}
-		return values
-	}
-	with := step.Value.Get("with")
-	config := TransformConfig{Unique: values(with.Get("unique")), Sort: values(with.Get("sort"))}
-	if with.Get("sort_first") == nil && with.Get("group") == nil && config.HidesSort() {
-		p.Report(syntax.LocateSetting(with, "unique", step.At), "%s", UniqueBeforeSort)
-	}
-}
 
 // JoinConfig describes a table to join.
 type JoinConfig struct {
@@ -145,10 +130,10 @@ var _ = register(Operator{
 		Setting{Name: "join", Type: Type{Kind: List, Items: &joinType, AtMost: 20}, Doc: "Tables to join."},
 		Setting{Name: "new", Type: Type{Kind: Map, Items: &formulaType, AtMost: 1000}, Doc: "Columns to add or replace, as formulas: {total: price * quantity, month: month(date)}. Formulas can use other new columns. With 'group', they can use aggregate functions such as sum(total) and count(). See docs/reference/expressions.md."},
 		Setting{Name: "where", Type: formulaType, Doc: "Filter: keep the records for which this formula is true, such as total > 0 and city != \"Rome\"."},
-		Setting{Name: "unique", Type: Type{Kind: List, Items: &keyType}, Doc: "Deduplicate: keep the first record for each combination of values in these columns. Records are taken in file order, unless 'sort_first' is set. exact(version) keeps spellings such as 1.1 and 1.10 distinct."},
+		Setting{Name: "unique", Type: Type{Kind: List, Items: &keyType}, Doc: "Deduplicate: keep the first record for each combination of values in these columns. Records are taken in the order of 'sort', or else in file order. exact(version) keeps spellings such as 1.1 and 1.10 distinct."},
 		Setting{Name: "group", Type: Type{Kind: List, Items: &keyType}, Doc: "Group by these columns. The result has one record per group, with these columns and the new columns that use aggregate functions. exact(version) works as it does for 'unique'."},
 		Setting{Name: "sort", Type: Type{Kind: List, Items: &Type{Kind: Text}}, Doc: "Columns to sort by, such as [city, -total], where a leading minus sign means descending order. Numbers and times are sorted by value, and missing values come last. All records must fit in the step's memory."},
-		Setting{Name: "sort_first", Since: edition.TypedFormulas, Type: Type{Kind: Boolean}, Doc: "Apply 'sort' before 'unique'. For example, with 'sort: [-at]' and 'unique: [user]', this keeps the latest record of each user. Cannot be combined with 'group'."},
+		Setting{Name: "sort_first", Since: edition.TypedFormulas, Type: Type{Kind: Boolean}, Doc: "Apply 'sort' before 'unique'. For example, with 'sort: [-at]' and 'unique: [user]', this keeps the latest record of each user. Default: true. With false, 'unique' takes the records in file order. Cannot be combined with 'group'."},
 		Setting{Name: "columns", Type: Type{Kind: List, Items: &Type{Kind: Text}}, Doc: "Columns of the output table, in order. Default: all."},
 		Setting{Name: "rename", Type: Type{Kind: Map, Items: &Type{Kind: Text}}, Doc: "Columns to rename, as {old: new}."},
 		transformTo(),
@@ -157,7 +142,7 @@ var _ = register(Operator{
 		{Name: "table", Kind: File, Doc: "Output table."},
 		{Name: "records", Kind: Integer, Doc: "Number of records in the output table."},
 	},
-	Gang: oneWorker, Retries: 1, checkColumns: checkTableColumns, warn: warnOfUniqueOrder,
+	Gang: oneWorker, Retries: 1, checkColumns: checkTableColumns,
 	rule: func(config map[string]any, with *syntax.Node) (setting, problem string) {
 		if setting, problem = formulaRule("where", []any{config["where"]}, formula.Truth); problem != "" {
 			return setting, problem

@@ -30,7 +30,7 @@ var ErrIrregular = errors.New("the text cannot be divided into chunks of lines")
 func (c *Reader) Chunks() (*Chunks, error) {
 	s := &c.scanner
 	isAtEnd := errors.Is(s.err, io.EOF)
-	if s.isSheet || c.utf8.FirstLine > 0 || (s.err != nil && !isAtEnd) {
+	if s.isSheet || c.options.FooterLine > 0 || c.utf8.FirstLine > 0 || (s.err != nil && !isAtEnd) {
 		return nil, ErrIrregular
 	}
 	return &Chunks{in: s.in, pending: []byte(s.text[s.pos:]), isAtEnd: isAtEnd}, nil

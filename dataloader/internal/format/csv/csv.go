@@ -79,7 +79,9 @@ func (c *Reader) ReadStrings() ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.countJoined(fields)
+	if err := c.checkJoined(fields); err != nil {
+		return nil, err
+	}
 	return c.completeRecord(fields), nil
 }
 
@@ -125,6 +127,9 @@ func (c *Reader) surplusAdvice(fields []string) string {
 func (c *Reader) readFields() ([]string, error) {
 	prevLine := c.scanner.firstLine
 	fields, err := c.scanner.read()
+	if err == nil && c.options.FooterLine > 0 && c.scanner.firstLine >= c.options.FooterLine {
+		return nil, io.EOF
+	}
 	if err == nil {
 		if !c.scanner.isValidUTF8 && (c.Header == nil || c.Edition.Has(edition.EqualValues)) {
 			c.utf8.Convert(fields, c.scanner.firstLine)
@@ -199,6 +204,9 @@ func (c *Reader) completeRecord(fields []string) []string {
 	}
 	return fields
 }
+
+// Line returns the line on which the last record starts.
+func (c *Reader) Line() int { return c.scanner.firstLine }
 
 // Separator returns the field separator.
 func (c *Reader) Separator() byte { return c.scanner.separator }

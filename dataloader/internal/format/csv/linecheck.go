@@ -4,9 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/humanize"
 )
 
@@ -35,14 +37,45 @@ func (c *Reader) checkLines(fields []string, previousLine int, err error) {
 	}
 }
 
-// countJoined adds the last record to c.Joined, if it belongs there.
-func (c *Reader) countJoined(fields []string) {
-	if s := &c.scanner; s.line > s.firstLine && hasRecordPerLine(fields, string(s.separator)) {
-		if c.Joined.Records == 0 {
-			c.Joined.FirstLine, c.Joined.LastLine = s.firstLine, s.line
-		}
-		c.Joined.Records++
+// checkJoined examines a record that may span lines. It fails if the lines are certainly records, and adds the record to
+// c.Joined if they may be.
+func (c *Reader) checkJoined(fields []string) error {
+	s := &c.scanner
+	if s.line == s.firstLine || !hasRecordPerLine(fields, string(s.separator)) {
+		return nil
 	}
+	if c.Edition.Has(edition.CheckedLines) && linesAreRecords(fields, string(s.separator)) {
+		// It is no RecordError, because skipping it would lose all these records and count only one.
+		return fmt.Errorf("%s:%d: quotes join lines %[2]d to %d into one record, although each is a record; "+
+			`if a quote is part of a value, write it as "" and put the value in double quotes; if they are one record, use JSON Lines or Parquet`,
+			c.Name, s.firstLine, s.line)
+	}
+	if c.Joined.Records == 0 {
+		c.Joined.FirstLine, c.Joined.LastLine = s.firstLine, s.line
+	}
+	c.Joined.Records++
+	return nil
+}
+
+// linesAreRecords reports whether each line of a record has exactly as many fields as the record, and some column is a number
+// in every line. Prose can have the right number of commas by chance, but hardly the numbers too.
+func linesAreRecords(fields []string, separator string) bool {
+	hasText := make([]bool, len(fields))
+	numLines := 0
+	for line := range strings.SplitSeq(strings.Join(fields, separator), "\n") {
+		if line == "" {
+			continue
+		}
+		values := strings.Split(line, separator)
+		if len(values) != len(fields) {
+			return false
+		}
+		numLines++
+		for i, value := range values {
+			hasText[i] = hasText[i] || !tabular.IsJSONNumber(value)
+		}
+	}
+	return len(fields) > 1 && numLines > 1 && slices.Contains(hasText, false)
 }
 
 // hasRecordPerLine reports whether each line of a record has enough separators to be a record by itself.

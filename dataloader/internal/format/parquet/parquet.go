@@ -301,6 +301,10 @@ func (r *Reader) setTerms(c *columnReader, i int, v *parquet.Value) error {
 
 // decodeAsTerms makes c convert values to the term values of categorical column i.
 func (r *Reader) decodeAsTerms(c *columnReader, i int) {
+	// The values are in UTC, but pandas and Arrow show them in their zone.
+	if t, _ := r.Type(r.Categories.Place(i)); t != nil && !slices.Contains([]string{"", "Etc/UTC", "+00:00"}, t.Zone) {
+		r.NoteOffset(i)
+	}
 	if r.Categories.HasLists() { // A value has a variable number of term values, so its word indexes c.lists.
 		c.width = 1
 		c.convert = func(v *parquet.Value, words []uint64) error {
