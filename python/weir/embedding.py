@@ -193,10 +193,8 @@ class Embedding(torch.nn.Module):
     def _look_up(self, records: Mapping[str, Sequence[Any]]) -> Lookup:
         if self._weight() is not None:
             self._settle()
-            if self._requests.error:
-                raise ValueError(self._explain(self._requests.error))
-            if self._requests.warning:
-                warnings.warn(self._explain(self._requests.warning), stacklevel=2)
+            if problem := self._requests.error or self._requests.ignored:
+                raise ValueError(self._explain(problem))
         column, category, separator = self._column()
         if self._learned and self.length and self.category == column:  # The split may specify another separator.
             category = next((name for name in self._shared if name.startswith(f"each({column},")), category)
@@ -339,22 +337,21 @@ def settle(module: torch.nn.Module) -> list[str]:
     ]
 
 
-def describe(tables: Mapping[str, Embedding]) -> tuple[list[messages.Embedding], list[str]]:
-    """Return the description of settled embeddings for the worker, and one warning for each kind of ignored request."""
+def ignored_requests(tables: Mapping[str, Embedding]) -> list[str]:
+    """Return what the constructor has asked of settled embeddings without effect."""
+    return [table._explain(table._requests.ignored) for table in tables.values() if table._requests.ignored]
+
+
+def describe(tables: Mapping[str, Embedding]) -> list[messages.Embedding]:
+    """Return the description of settled embeddings for the worker."""
     described: list[messages.Embedding] = []
-    ignored: dict[str, list[Embedding]] = {}
     for name, table in tables.items():
         described.append({"name": name, "category": table.category, "dimension": table.dimension, "length": table.length})
         if table._frozen:
             described[-1]["frozen"] = True
         if (initializer := table._requests.initializer) != Initializer():
             described[-1]["initializer"] = {"distribution": initializer.distribution, "mean": initializer.mean, "scale": initializer.scale}
-        if table._requests.warning:
-            ignored.setdefault(table._requests.warning, []).append(table)
-    notes = [
-        first._explain(warning) + f"; the same holds for {len(others)} more" * bool(others) for warning, (first, *others) in ignored.items()
-    ]
-    return described, notes
+    return described
 
 
 @contextmanager

@@ -111,9 +111,7 @@ func TestPythonEmbeddingRequestsAreDoneOrReported(t *testing.T) {
 		trainClicks("dropped", wide+", arguments: {columns: [item]}}"+warm)+
 		trainClicks("frozen", wide+", arguments: {freeze: true}}"+warm+", "+vectors)+
 		trainClicks("thawed", wide+`}, again: true, from: "${steps.frozen.model}"`)+
-		trainClicks("pinned", `model: {class: "habits:Plain"}, table: {admit_after: 100, expire_after: 8}, `+vectors)+
-		trainClicks("xavier", `model: {class: "habits:Xavier"}`)+
-		trainClicks("sigmoid", `model: {class: "habits:Probabilities"}`)))
+		trainClicks("pinned", `model: {class: "habits:Plain"}, table: {admit_after: 100, expire_after: 8}, `+vectors)))
 	for step, want := range map[string]struct {
 		rows int
 		note string
@@ -124,8 +122,6 @@ func TestPythonEmbeddingRequestsAreDoneOrReported(t *testing.T) {
 		"frozen":  {451, ""},
 		"thawed":  {451, "the embeddings item were frozen or had another optimizer"},
 		"pinned":  {2, "embedding item: its table has no vector for 199 of the first 200 values"},
-		"xavier":  {200, "embedding item: its initializer has no effect, because it depends on the number of rows"},
-		"sigmoid": {200, "forward returns probabilities, but the loss, evaluation and serving expect logits"},
 	} {
 		if rows, notes := r.rowsAndNotes(t, step); rows != want.rows || !strings.Contains(notes, want.note) {
 			t.Errorf("%s has %d rows and the notes %s; want %d and %q", step, rows, notes, want.rows, want.note)
@@ -134,6 +130,8 @@ func TestPythonEmbeddingRequestsAreDoneOrReported(t *testing.T) {
 
 	const plain = `model: {class: "habits:Plain"}, `
 	for _, test := range []struct{ settings, vectors, want string }{
+		{`model: {class: "habits:Xavier"}`, "", "embedding item: its initializer has no effect, because it depends on the number of rows"},
+		{`model: {class: "habits:Probabilities"}`, "", "forward returns probabilities, but the loss, evaluation and serving expect logits"},
 		{`model: {class: "habits:Copied"}`, "", "its weight is assigned 200 vectors, but a row is found by its value"},
 		{plain + "embeddings: {items: {optimizer: {name: sgd, learning_rate: 1}}}", "", "no embedding of that name; use the name of its attribute"},
 		{"model: {factors: 4}, " + vectors, "", "a built-in model has one table"},

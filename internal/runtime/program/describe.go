@@ -66,6 +66,8 @@ type describeRequest struct {
 	SeparateTables bool `json:"separate_tables,omitempty"`
 	// Hidden requests Layout.Hidden.
 	Hidden bool `json:"hidden,omitempty"`
+	// NewJob makes the module's mistakes errors. A job that has begun, and a trained model, must still be able to load it.
+	NewJob bool `json:"new_job,omitempty"`
 	// Limit is the argument of Build. Start is the offset for the initial parameters, or 0 to omit them.
 	Limit    int64           `json:"limit,omitempty"`
 	Start    int64           `json:"start,omitempty"`
@@ -205,7 +207,7 @@ func (p *Program) Join(ctx context.Context, findings json.RawMessage) (*Descript
 func (p *Program) describe(ctx context.Context, withStart bool, findings json.RawMessage) (*Description, error) {
 	schema := &p.cfg.Schema
 	r := p.newDescribeRequest()
-	r.Findings = findings
+	r.Findings, r.NewJob = findings, withStart && r.Class != ""
 	if withStart && p.isPlainModule() {
 		r.Start = startOffset
 	}

@@ -84,7 +84,7 @@ func TestPythonReportsFirstNonFiniteLayer(t *testing.T) {
 	}
 }
 
-// Unused inputs and unregistered layers cause warnings, not errors.
+// Unused inputs and layers cause warnings, not errors.
 func TestPythonWarnsOfUnusedInputsAndLayers(t *testing.T) {
 	withCity := schema(7, 3)
 	withCity.Categories = []string{"city"}
@@ -93,10 +93,39 @@ func TestPythonWarnsOfUnusedInputsAndLayers(t *testing.T) {
 		schema      model.Schema
 	}{
 		{"net:Net", "does not use city: ", withCity},
-		{"faults:HalfListed", "the layers in more are not registered as submodules, so they are not trained; use a torch.nn.ModuleDict", schema(7, 3)},
+		{"faults:Spare", "the layers in more are not registered as submodules", schema(7, 3)},
 	} {
 		if _, d := start(t, program.Config{Program: model.Program{Class: c.class}, Schema: c.schema}); len(d.Notes) != 1 || !strings.Contains(d.Notes[0], c.want) {
 			t.Errorf("%s has the notes %q, want %q", c.class, d.Notes, c.want)
+		}
+	}
+}
+
+// A mistake that would make the model wrong stops a new job, but not a process that joins one or that serves its model.
+func TestPythonMistakesAreRefusedBeforeTraining(t *testing.T) {
+	interpreter := python.With(t, "torch")
+	parent := openParent(t, interpreter)
+	for class, want := range map[string]string{
+		"faults:Softmax":              "remove the final softmax",
+		"faults:SoftmaxWhenEvaluated": "remove the final softmax",
+		"faults:HalfListed":           "the layers in more are not registered as submodules, so they are not trained; use a torch.nn.ModuleDict",
+	} {
+		open := func() *program.Program {
+			p, err := program.Start(t.Context(), program.Config{
+				Program: model.Program{Class: class}, Schema: schema(7, 3), Sample: sampleOf(schema(7, 3)), Dir: "testdata", Output: t.Output(),
+				Python: interpreter, Parent: parent,
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(func() { _ = p.Close() }) // The test has its result.
+			return p
+		}
+		if _, err := open().Describe(t.Context()); !errors.As(err, new(*program.Fault)) || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", class, err, want)
+		}
+		if _, err := open().Join(t.Context(), nil); err != nil {
+			t.Errorf("%s: joining: %v", class, err)
 		}
 	}
 }

@@ -106,18 +106,14 @@ func TestPythonOneShardMayShareValues(t *testing.T) {
 }
 
 // Without a label, an evaluation runs a stage on one record after another, and then the next stage.
-func TestPythonOneShardWarnsOfSharedValuesWithoutALabel(t *testing.T) {
+func TestPythonOneShardRefusesSharedValuesWithoutALabel(t *testing.T) {
 	cfg := sharingConfig("dict", 1)
 	cfg.Program.Class = "sharing:Unlabeled"
 	cfg.Schema.Label, cfg.Schema.Classes, cfg.Schema.Target = "", nil, &model.Feature{Scale: 1}
 	cfg.Schema.Positives, cfg.Schema.Unlabeled = true, true
 	cfg.Sample.Labels, cfg.Sample.Targets = nil, make([]float32, cfg.Sample.Rows)
-	_, d, err := describePipeline(t, cfg)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if !strings.Contains(strings.Join(d.Notes, "\n"), "so validation and evaluation") {
-		t.Errorf("got the notes %q", d.Notes)
+	if _, _, err := describePipeline(t, cfg); err == nil || !strings.Contains(err.Error(), "so validation and evaluation") {
+		t.Errorf("got %v, want a refusal", err)
 	}
 }
 

@@ -47,15 +47,17 @@ func TestPythonLossThatDependsOnReplicasGetsANote(t *testing.T) {
 	}
 }
 
-func TestPythonScaledFeaturesUsedAsIntegersGetANote(t *testing.T) {
+func TestPythonScaledFeaturesUsedAsIntegersAreRefused(t *testing.T) {
 	interpreter := python.With(t, "torch")
 	parent := openParent(t, interpreter)
 	for _, c := range []struct {
 		ids                         string
 		scaled, lazy, fails, warned bool
 	}{
-		{ids: "x.long().clamp(0, 29)", scaled: true, warned: true},
-		{ids: "x[:, :2].abs().round().to(torch.int32)", scaled: true, warned: true},
+		{ids: "x.long().clamp(0, 29)", scaled: true, fails: true, warned: true},
+		{ids: "x[:, :2].abs().round().to(torch.int32)", scaled: true, fails: true, warned: true},
+		{ids: "(x * 3).floor().clamp(0, 29).long()", scaled: true, warned: true}, // It may bin the features on purpose.
+		{ids: "x.mul_(3).clamp(0, 29).long()", scaled: true, warned: true},
 		{ids: "x.long()", scaled: true, fails: true, warned: true},
 		{ids: "x.long()", scaled: true, lazy: true, fails: true, warned: true},
 		{ids: "(x > 0).long()", scaled: true},

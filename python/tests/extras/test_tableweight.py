@@ -1,4 +1,4 @@
-"""What a constructor asks of an embedding's weight is done, or reported."""
+"""What a constructor asks of an embedding's weight is done, or refused."""
 
 import copy
 import pickle
@@ -9,7 +9,7 @@ from torch.nn import init
 from weir import embedding
 from weir.embedding import Embedding, records
 from weir.training import labels
-from weir.training.probabilities import probability_note
+from weir.training.probabilities import probability_mistake
 
 VALUES = {"item": [str(number) for number in range(500)]}
 
@@ -18,8 +18,9 @@ def described(change):
     net = torch.nn.ModuleDict({"item": Embedding("item", 4)})
     change(net, net.item.weight)
     errors = embedding.settle(net)
-    (table,), warnings = embedding.describe(embedding.embeddings(net))
-    return table, errors, warnings
+    tables = embedding.embeddings(net)
+    (table,) = embedding.describe(tables)
+    return table, errors, embedding.ignored_requests(tables)
 
 
 @pytest.mark.parametrize(
@@ -54,7 +55,7 @@ def test_initializer_has_the_distribution_of_pytorch(change):
 
 
 @pytest.mark.parametrize(
-    ("change", "warning"),
+    ("change", "problem"),
     [
         (lambda _, weight: init.xavier_uniform_(weight.data), "depends on the number of rows"),
         (lambda _, weight: init.xavier_normal_(weight), "depends on the number of rows"),
@@ -67,9 +68,14 @@ def test_initializer_has_the_distribution_of_pytorch(change):
         (lambda _, weight: setattr(weight, "data", 2 * weight.data), "an assignment"),
     ],
 )
-def test_other_initializers_warn(change, warning):
-    table, errors, warnings = described(change)
-    assert not errors and warning in warnings[0] and "initializer" not in table
+def test_other_initializers_are_refused(change, problem):
+    _, errors, ignored = described(change)
+    assert problem in ignored[0]
+    assert not errors, "a model that is already trained must still load"
+    table = Embedding("item", 4)
+    change(table, table.weight)
+    with records(VALUES), pytest.raises(ValueError, match=problem):
+        table()
 
 
 @pytest.mark.parametrize(
@@ -146,8 +152,8 @@ def test_tables_of_one_column_start_differently():
 def test_probabilities_are_detected(head, function, monkeypatch):
     outputs = head(torch.rand(5, 1, requires_grad=True))
     monkeypatch.setattr(labels, "current", [labels.Label("click", 2)])
-    note = probability_note(outputs, 2, has_own_loss=False)
+    note = probability_mistake(outputs, 2, has_own_loss=False)
     assert note.endswith(f"remove the final {function}") if function else not note
-    assert probability_note({"click": outputs}, 2, has_own_loss=False) == note
+    assert probability_mistake({"click": outputs}, 2, has_own_loss=False) == note
     monkeypatch.setattr(labels, "current", [labels.Label("share", 0)])
-    assert not probability_note(outputs, 0, has_own_loss=False), "a regression may end in a sigmoid"
+    assert not probability_mistake(outputs, 0, has_own_loss=False), "a regression may end in a sigmoid"

@@ -133,6 +133,7 @@ class DescribeRequest(_Class, Data):
     shared_weights: NotRequired[bool]  # whether a pipeline may have ties and a base
     separate_tables: NotRequired[bool]  # whether an embedding has a weight to initialize and to freeze
     hidden: NotRequired[bool]
+    new_job: NotRequired[bool]  # whether training has yet to begin, so that the module's mistakes are errors
     limit: NotRequired[int]
     start: NotRequired[int]  # where to write the initial values
     findings: NotRequired[dict[str, Any]]  # from the description of another process; Go does not read them
@@ -395,6 +396,7 @@ class LoadResponse(TypedDict, total=False):
     modules: list[str]
     notes: list[str]
     warnings: list[str]
+    defects: list[str]
 
 
 class RunResponse(TypedDict):

@@ -1,7 +1,7 @@
 """The `weight` of a `weir.Embedding`, which records what a constructor asks of a table that does not exist yet.
 
 Every row of a table starts from the same distribution, so an initializer is recorded instead of run. It draws no random
-numbers. An operation that cannot be expressed that way is recorded too, and reported.
+numbers. An operation that cannot be expressed that way is recorded too, and refused.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class Requests:
     """What has been asked of a weight. The messages have a placeholder for the embedding's name."""
 
     initializer: Initializer = Initializer()
-    warning: str = ""  # The initializer was left as it was.
+    ignored: str = ""  # The initializer was left as it was, so a new job is refused.
     error: str = ""  # The model would be another one.
 
 
@@ -67,9 +67,9 @@ class Weight(torch.nn.Parameter):
         return memo.setdefault(id(self), Weight(self.shape[1], self.requires_grad, self.final_requests()))
 
     def final_requests(self) -> Requests:
-        """Return a copy of the requests, with a warning if the weight was changed through a view, such as weight[0]."""
-        if self._version and not self.requests.warning:
-            return dataclasses.replace(self.requests, warning=f"a change to a part of its weight has no effect; {_SUPPORTED}")
+        """Return a copy of the requests, including a change of the weight through a view, such as weight[0]."""
+        if self._version and not self.requests.ignored:
+            return dataclasses.replace(self.requests, ignored=f"a change to a part of its weight has no effect; {_SUPPORTED}")
         return dataclasses.replace(self.requests)
 
     @classmethod
@@ -94,7 +94,7 @@ class Weight(torch.nn.Parameter):
                 weight._record(name, rest, options)
                 return weight
             if name in ("register_hook", "register_post_accumulate_grad_hook"):
-                weight.requests.warning = "a hook on its weight is never called; register it on the tensor that the embedding returns"
+                weight.requests.ignored = "a hook on its weight is never called; register it on the tensor that the embedding returns"
             if name in ("__getitem__", "narrow", "select", "view"):  # A view of `data` may be modified in place.
                 return function(weight.detach(), *rest, **options)
             return function(*args, **(kwargs or {}))
@@ -125,9 +125,9 @@ class Weight(torch.nn.Parameter):
             case "__setitem__" if args[0] is ... or (isinstance(args[0], slice) and args[0] == slice(None)):
                 return self.assign(args[1])
         if after is None:
-            self.requests.warning = f"{operation} has no effect on its weight; {_SUPPORTED}"
+            self.requests.ignored = f"{operation} has no effect on its weight; {_SUPPORTED}"
         elif not math.isfinite(after.mean + after.scale):
-            self.requests.warning = (
+            self.requests.ignored = (
                 "its initializer has no effect, because it depends on the number of rows, as xavier_uniform_ does, and the table grows "
                 f"with the data; {_SUPPORTED}"
             )
@@ -150,7 +150,7 @@ class Weight(torch.nn.Parameter):
         elif values.dim() == 2 and len(values) > 1:
             self.requests.error = f"its weight is assigned {len(values)} vectors, but {_FROM_TABLE}"
         else:
-            self.requests.warning = f"an assignment to its weight has no effect; {_SUPPORTED}"
+            self.requests.ignored = f"an assignment to its weight has no effect; {_SUPPORTED}"
 
 
 def _modifies(name: str) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import sys
 import traceback
+from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -27,6 +28,12 @@ class RecordError(UserError):
     def __init__(self, message: str, record: int) -> None:
         super().__init__(message)
         self.record = record
+
+
+def refuse_mistakes(request: messages.DescribeRequest, mistakes: Sequence[str]) -> None:
+    """Raise the first mistake of a module if its job is new. A job that has begun, and a trained model, must still load."""
+    if mistakes and request.get("new_job"):
+        raise UserError(mistakes[0])
 
 
 def to_response(error: BaseException) -> messages.Failure:

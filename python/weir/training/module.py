@@ -12,11 +12,11 @@ import torch
 
 from weir._task import messages
 from weir.declare import declaration
-from weir.embedding import describe, embeddings
+from weir.embedding import describe, embeddings, ignored_requests
 from weir.training import device, export, labels, nonfinite, numerics, processing, sizing
 from weir.training.base import Base
 from weir.training.early import EarlyGradients
-from weir.training.errors import UserError, brief
+from weir.training.errors import UserError, brief, refuse_mistakes
 from weir.training.forward import expand_logits, raw_forward, run_forward
 from weir.training.hidden import HiddenState
 from weir.training.load import build
@@ -25,7 +25,7 @@ from weir.training.memory import Regions
 from weir.training.provenance import Provenance
 from weir.training.sample import Sample, lazy_inputs
 from weir.training.sanity import Findings, SanityCheck, allow_nondeterminism
-from weir.training.scaling import integer_note
+from weir.training.scaling import find_truncation
 from weir.training.seeds import seed_all, seed_torch
 from weir.training.step import Step
 from weir.training.unregistered import unregistered_layers
@@ -108,6 +108,7 @@ class UserModule(abc.ABC):
         if self.sample is None:
             return Findings(), []
         check = SanityCheck(self.module, trainable, self.loss, backward, self.request, self.sample)
+        refuse_mistakes(request, ignored_requests(self.embeddings) + check.mistakes)
         if self.hidden and self.unsaved:
             self.observed = check.observe(self.hidden)
             check.check_shards(self.unsaved)
@@ -126,15 +127,14 @@ class UserModule(abc.ABC):
             self.provenance.check_sealed()
         self.provenance.stop()
         shared = vars(findings) | ({"first_call": self.observed["first_call"]} if self.observed.get("first_call") else {})
-        tables, table_notes = describe(self.embeddings)
         return {
             "tensors": [{"name": name, "shape": list(tensor.shape)} for name, tensor in tensors.items()],
-            "embeddings": tables,
+            "embeddings": describe(self.embeddings),
             "processing": self.processing,
             "groups": self.loss.reads_groups,
             "numerics": numerics.name(),
             "repeatable": findings.reproducible,
-            "notes": table_notes + notes,
+            "notes": notes,
             "findings": None if findings.changes_module else shared,
             "hidden": (self.observed or {"constants": self.hidden.constants}) if self.hidden else None,
         }
@@ -157,7 +157,7 @@ class TrainedModule(UserModule):
                 try:
                     run_forward(self.module, features, embedded)
                 except Exception as error:
-                    if request.get("lazy_from_data") and (note := integer_note(self.module, request, [features, *embedded])):
+                    if request.get("lazy_from_data") and (note := find_truncation(self.module, request, [features, *embedded]).message):
                         raise UserError(f"{brief(error)}; {note}") from error
                     raise
 

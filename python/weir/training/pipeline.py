@@ -128,9 +128,8 @@ class PipelineModule(UserModule):
             vars(self.module)["forward"] = self._forward_for_check
         if self.sample:  # The check holds the activations of all stages.
             self.sample.limit = request["sample"].get("micro_batch", self.sample.limit)
-        shared = self._check_isolation(request)
+        self._check_isolation(request)
         findings, notes = self._check(request, trainable, self._backward_for_check)
-        notes += shared
         self._check_causal_stages()
         if findings.changes_module and self._initial:
             notes.append(
@@ -169,11 +168,11 @@ class PipelineModule(UserModule):
             if name in self.tensors and not initial.is_floating_point() and not torch.equal(initial.float().to(initial.dtype), initial):
                 raise UserError(f"the buffer {name} has integers that float32 cannot store; register it with persistent=False")
 
-    def _check_isolation(self, request: messages.DescribeRequest) -> list[str]:
-        """Reject a stage that reads what another has stored, unless they always run in turn on the same records. Return warnings."""
+    def _check_isolation(self, request: messages.DescribeRequest) -> None:
+        """Reject a stage that reads what another has stored, unless they always run in turn on the same records."""
         is_sharded, sample = request["pipeline_shards"] > 1, self.sample
         if not self._initial or sample is None or not (is_sharded or labels.unlabeled):
-            return []
+            return
         records, size = len(sample.target), min(sample.limit, 2)
         features = sample.inputs(self.embeddings, records)[0]
         batches = [torch.arange(size), torch.arange(records - size, records)]
@@ -193,9 +192,8 @@ class PipelineModule(UserModule):
         problem = isolation.find_reader(self.stages, run, Snapshot(self.module, (self.tensors | self._frozen).values()))
         if problem and is_sharded:
             raise UserError(f"{problem}, but each shard may run in another process; {_RETURN_IT}")
-        if problem:
-            return [f"{problem}, so validation and evaluation, which run one stage on many records, are incorrect; {_RETURN_IT}"]
-        return []
+        if problem and request.get("new_job"):
+            raise UserError(f"{problem}, so validation and evaluation, which run one stage on many records, would be wrong; {_RETURN_IT}")
 
     def write_initial(self, request: messages.InitialRequest) -> messages.Empty:
         """Write the initial values of a stage."""

@@ -17,8 +17,8 @@ _PRESERVES = re.compile(
 )
 
 
-def probability_note(outputs: object, classes: int, *, has_own_loss: bool) -> str:
-    """Return a warning if the result of `raw_forward` has probabilities where a label with classes needs logits, or ""."""
+def probability_mistake(outputs: object, classes: int, *, has_own_loss: bool) -> str:
+    """Return a message if the result of `raw_forward` has probabilities where a label with classes needs logits, or ""."""
     if isinstance(outputs, Mapping):
         heads = [outputs.get(label.name) for label in labels.current if label.classes]
     else:
@@ -27,7 +27,7 @@ def probability_note(outputs: object, classes: int, *, has_own_loss: bool) -> st
         if isinstance(head, torch.Tensor) and (function := _last_function(head.grad_fn)) and bool(((head >= 0) & (head <= 1)).all()):
             users = "evaluation and serving expect" if has_own_loss else "the loss, evaluation and serving expect"
             fix = ", and apply it in your loss function if that needs probabilities" * has_own_loss
-            return f"forward returns probabilities, but {users} logits, so the predictions will be wrong; remove the final {function}{fix}"
+            return f"forward returns probabilities, but {users} logits, so the predictions would be wrong; remove the final {function}{fix}"
     return ""
 
 

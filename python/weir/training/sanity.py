@@ -18,13 +18,13 @@ from weir.training import device, errors, labels, numerics
 from weir.training.forward import raw_forward, run_forward
 from weir.training.hidden import HiddenState, generator_states
 from weir.training.loss import Loss
-from weir.training.probabilities import probability_note
+from weir.training.probabilities import probability_mistake
 from weir.training.processing import Records, doubled, is_equal
 from weir.training.sample import Sample
-from weir.training.scaling import integer_note
+from weir.training.scaling import find_truncation
 from weir.training.seeds import other_generator_states, seed_all
 from weir.training.sizing import trim_heap
-from weir.training.unregistered import unregistered_layers
+from weir.training.unregistered import unregistered_layers, untrained_layers
 from weir.training.unsaved import UnsavedState, are_close, complete
 
 _AMPLIFICATION = 16  # as in Go's package program
@@ -100,7 +100,7 @@ def _state_in_shards(names: list[str]) -> str:
 
 
 class SanityCheck:
-    """Runs one forward and backward pass on as much of the sample as a training step has, and collects warnings."""
+    """Runs one forward and backward pass on as much of the sample as a training step has, and collects warnings and mistakes."""
 
     def __init__(
         self,
@@ -113,6 +113,7 @@ class SanityCheck:
     ) -> None:
         self.module, self.loss, self.backward, self.request = module, loss, backward, request
         self.notes = unregistered_layers(self.module)
+        self.mistakes: list[str] = []  # Each would make the trained model wrong.
         self.findings = Findings(reproducible=True, deterministic=True)
         has_batch_norm = any(isinstance(part, torch.nn.modules.batchnorm._BatchNorm) for part in module.modules())
         self.min_records = 2 if has_batch_norm else 1
@@ -125,8 +126,11 @@ class SanityCheck:
         state = _state_of(module)
         versions = {name: parameter._version for name, parameter in trainable.items()}
         with self._evaluating():
-            scaling = integer_note(self.module, self.request, self.inputs)
-        if scaling:
+            truncation = find_truncation(self.module, self.request, self.inputs)
+        scaling = truncation.message
+        if truncation.is_mistake:
+            self.mistakes.append(scaling)
+        elif scaling:
             self.notes.append(scaling)
         seed_all(0)
         before = other_generator_states()
@@ -138,6 +142,7 @@ class SanityCheck:
             if device.is_mismatch(error):
                 raise errors.UserError(f"{errors.brief(error)}; {_MOVE_IT}") from error
             raise errors.UserError(f"{errors.brief(error)}{self._shapes(error)}" + f"; {scaling}" * bool(scaling)) from error
+        self.mistakes += untrained_layers(self.module)
         # Augmentation may use a generator only now and then, or only for records that were left out.
         is_partial = isinstance(self.inputs[0], Records) or len(self.target) < len(self.all_target)
         self.findings.uses_other_generators = is_partial or other_generator_states() != before
@@ -252,9 +257,16 @@ class SanityCheck:
             drop(parameter)
 
     def _check_logits(self, outputs: object) -> None:
-        note = probability_note(outputs, self.request["classes"], has_own_loss=self.loss.custom is not None)
-        if note and note not in self.notes:
-            self.notes.append(note)
+        if mistake := probability_mistake(outputs, self.request["classes"], has_own_loss=self.loss.custom is not None):
+            self.mistakes.append(mistake)
+
+    def _check_evaluated_logits(self) -> None:
+        """Detect a module that applies its sigmoid or softmax only in evaluation mode. That needs an autograd graph."""
+        has_classes = any(label.classes for label in labels.current)
+        may_be_probability = ((self.outputs >= 0) & (self.outputs <= 1)).all(0)
+        if has_classes and may_be_probability.any():
+            with contextlib.suppress(Exception), self._evaluating():  # Evaluation mode need not support gradients.
+                self._check_logits(raw_forward(self.module, self.inputs[0], self.inputs[1:]))
 
     def _outputs(self) -> None:
         """Check that the number of outputs per record matches the label."""
@@ -275,6 +287,7 @@ class SanityCheck:
                 f"the model returns {count} values per record, but the label {request['label']} {wanted}; set the size of the last "
                 f"layer from the constructor's 'outputs' parameter, which is {request['outputs']}"
             )
+        self._check_evaluated_logits()
         # For one record, the sum is the mean. A group is never split, so its batch may be larger.
         if self.loss.custom is not None and (self.limit > 1 or request.get("groups")):
             self._find_reduction()

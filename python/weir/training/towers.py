@@ -11,9 +11,9 @@ from torch.nn import functional
 
 from weir._task import messages
 from weir.declare import declaration
-from weir.embedding import Embedding, describe, embeddings
+from weir.embedding import Embedding, describe, embeddings, ignored_requests
 from weir.training import device, export, numerics
-from weir.training.errors import UserError
+from weir.training.errors import UserError, refuse_mistakes
 from weir.training.forward import run_forward
 from weir.training.hidden import HiddenState, generator_states
 from weir.training.load import build, load
@@ -21,7 +21,7 @@ from weir.training.memory import Regions
 from weir.training.sample import Sample
 from weir.training.sanity import allow_nondeterminism
 from weir.training.seeds import seed_all
-from weir.training.unregistered import unregistered_layers
+from weir.training.unregistered import unregistered_layers, untrained_layers
 from weir.training.unsaved import UnsavedState, reset_buffers
 from weir.training.values import Values
 
@@ -92,7 +92,7 @@ class TowerModule:
     """A two-tower module that a worker trains."""
 
     def __init__(self, request: messages.DescribeRequest, descriptor: int) -> None:
-        self.regions = Regions(descriptor)
+        self.request, self.regions = request, Regions(descriptor)
         numerics.configure(request["threads"])
         kind = load(request["class"])
         device.select(request.get("device", ""), keeps_tf32=request.get("keeps_tf32", False))
@@ -160,16 +160,16 @@ class TowerModule:
         """Describe the module to the worker, and write its initial values to the shared memory."""
         tensors = self.values.all()
         self.regions.local.write([tensor.detach().to("cpu", torch.float32, copy=True) for tensor in tensors.values()])
-        tables, notes = describe(self.embeddings)
-        notes += unregistered_layers(self.module)
+        notes = unregistered_layers(self.module)
         if not (repeatable := self._is_deterministic()):
             notes.append("this training job is not bit-for-bit reproducible, because the module uses a nondeterministic operation")
+        refuse_mistakes(self.request, ignored_requests(self.embeddings) + untrained_layers(self.module))
         if self.unsaved:
             self.unsaved.begin_training()
         return {
             "tensors": [{"name": name, "shape": list(tensor.shape)} for name, tensor in tensors.items()],
             "averages": sum(tensor.numel() for tensor in self.values.averages.values()),
-            "embeddings": tables,
+            "embeddings": describe(self.embeddings),
             "item_embeddings": list(embeddings(self.towers["item"])),
             "vector": self.size,
             "numerics": numerics.name(),

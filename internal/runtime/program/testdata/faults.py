@@ -100,3 +100,19 @@ class HalfListed(Base):
 
     def forward(self, x):
         return super().forward(self.more["first"](x))
+
+
+class Spare(HalfListed):
+    def forward(self, x):
+        return Base.forward(self, x)
+
+
+class Softmax(Base):
+    def forward(self, x):
+        return super().forward(x).softmax(1)
+
+
+class SoftmaxWhenEvaluated(Base):
+    def forward(self, x):
+        logits = super().forward(x)
+        return logits if self.training else logits.softmax(1)
