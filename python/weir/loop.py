@@ -23,12 +23,17 @@ from weir.replica.comparison import SUMMED, Comparison
 from weir.replica.gradients import CarryDetector, ChangeDetector
 from weir.replica.loops import Loop, were_written
 from weir.replica.lost_state import LostStateDetector
-from weir.replica.notes import FLAGS, Note, Notes
+from weir.replica.notes import FLAGS, STATE_WRITTEN, Note, Notes
 from weir.replica.other_optimizers import OtherOptimizers
 from weir.replica.vector import Vector
 
 _MAX_FROZEN_BYTES = 1 << 20  # Exchanging fewer frozen values is not worth a note.
 _SCHEDULE_STEP = 4  # By this step, it is evident whether a scheduler advances with every step.
+
+
+def _is_trained(parameter: torch.Tensor) -> bool:
+    """Report whether the loop computes a gradient. A frozen parameter may still have one from before the loop."""
+    return parameter.requires_grad and parameter.grad is not None
 
 
 class DistributedOptimizer(torch.optim.Optimizer):
@@ -101,6 +106,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
         self._schedulers: list[Any] = []  # set with several replicas
         self._unsharded_steps = 0  # the steps that the loops so far would have with one replica
         self._joined = False
+        self._loads_state = False  # whether load_state_dict was asked to change the optimizer's state
         self._loop = Loop(0, 0, 0, 0)  # the latest loop, once the replica has joined
         self._calls = 0  # calls of step in this iteration
         self._needs_restore = False  # whether a restart or rollback has changed the version since the last iteration
@@ -240,7 +246,8 @@ class DistributedOptimizer(torch.optim.Optimizer):
             The closure's result, or None without a closure.
 
         Raises:
-            RuntimeError: The call is not inside a loop over `steps` or `batches`.
+            RuntimeError: The call is not inside a loop over `steps` or `batches`, or the update would ignore a change that the
+                loop has made to the optimizer.
         """
         if not self._joined:
             if isinstance(self._gang, ClusterGang) and hasattr(self._gang, "values"):
@@ -262,8 +269,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
             self._wrapped._opt_called = True  # type: ignore[attr-defined]
         self._calls += 1
         self._loop.stepped = True
-        if self.state is not self._states[0] or (self._wrapped is not None and self._wrapped.state is not self._states[1]):
-            self._state_used()  # The attribute was reassigned, as load_state_dict does.
+        self._check_state_unchanged()
         if self._calls > 1 and self._lost_state:
             self._notes.add(Note.STEPS)
         with torch.no_grad():
@@ -292,10 +298,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
 
     def load_state_dict(self, state_dict: dict[str, Any]) -> None:
         """Load the hyperparameters. Optimizer state, such as moments, cannot be loaded."""
-        if state_dict["state"]:
-            self._notes.add(Note.OPTIMIZER_STATE)
-        elif self._joined:
-            self._state_used()
+        self._loads_state |= self._joined or bool(state_dict["state"])  # This is an error only if training follows.
         for group, saved in zip(self.param_groups, state_dict["param_groups"], strict=True):
             group.update({key: value for key, value in saved.items() if key != "params"})
 
@@ -376,9 +379,32 @@ class DistributedOptimizer(torch.optim.Optimizer):
     def _watch_states(self) -> None:
         self._states = [optimizer_state.watch(optimizer) for optimizer in (self, self._wrapped) if optimizer is not None]
 
+    def _has_state(self) -> bool:
+        return self._spec["name"] not in ("sgd", "torch_sgd")
+
     def _state_used(self) -> None:
-        if self._spec["name"] not in ("sgd", "torch_sgd"):  # Plain SGD has no state.
+        if self._has_state():
             self._notes.add(Note.OPTIMIZER_STATE)
+
+    def _check_state_unchanged(self) -> None:
+        """Refuse a step after the loop has written to the optimizer's state, or has reassigned it as load_state_dict does."""
+        optimizers = [optimizer for optimizer in (self, self._wrapped) if optimizer is not None]
+        was_written = any(each.state is not watched or watched.was_written for each, watched in zip(optimizers, self._states, strict=True))
+        if (was_written or self._loads_state) and self._has_state():
+            raise RuntimeError(f"opt.step: {STATE_WRITTEN}")
+
+    def _check_start(self) -> None:
+        """Refuse an optimizer whose steps would differ from the servers'. A job that resumes has its own state, and continues."""
+        is_new = self._gang.version == 0
+        if self._wrapped is not None and groups.is_customized(self._wrapped):
+            if is_new:
+                raise RuntimeError(f"{self._kind}: {Note.CUSTOM.value}")
+            self._notes.add(Note.CUSTOM)
+        if self._loads_state or groups.has_state(self) or (self._wrapped is not None and groups.has_state(self._wrapped)):
+            if is_new:
+                raise RuntimeError(f"DistributedOptimizer: {STATE_WRITTEN}")
+            self._notes.add(Note.OPTIMIZER_STATE)
+        self._loads_state = False
 
     def _wrapped_parameters(self) -> dict[str, torch.Tensor]:
         """Return the parameters of all groups. Frozen ones are included, since they may be unfrozen later."""
@@ -393,10 +419,6 @@ class DistributedOptimizer(torch.optim.Optimizer):
                 self._spec = {"name": groups.algorithm(self._kind, self._first_settings), "rate": 1.0}
             else:
                 self._spec = groups.constant(self._kind, self._first_settings)
-            if groups.is_customized(self._wrapped):
-                self._notes.add(Note.CUSTOM)
-        if groups.has_state(self) or (self._wrapped is not None and groups.has_state(self._wrapped)):
-            self._notes.add(Note.OPTIMIZER_STATE)
         self._positions = {id(parameter): i for i, parameter in enumerate(self._parameters.values())}
         if any(parameter.dtype != torch.float32 for parameter in self._parameters.values()):
             self._notes.add(Note.PRECISION)
@@ -421,6 +443,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
             self._vector = Vector(self._gang, self._parameters, {}, 0, self._spec, steps, self._rewrite)
             if self._kept or self._state.averages:
                 self._notes.add(Note.EDITION)
+        self._check_start()
         if self._vector.was_replaced and has_drawn_unseeded():
             self._notes.add(Note.UNSEEDED)
         self._vector.read()
@@ -466,28 +489,28 @@ class DistributedOptimizer(torch.optim.Optimizer):
         return [groups.translate(self._kind, group) for group in self.param_groups]
 
     def _control(self) -> messages.Control:
-        """Return this step's hyperparameters and the tensors without a gradient. Warn about changes that are ignored."""
+        """Return this step's hyperparameters and the tensors without a gradient. Refuse changes that would be ignored."""
         settings = self._settings()
         group_of, absent = [0] * len(self._parameters), set(self._positions.values())
-        untrained = any(parameter.grad is not None for parameter in self._frozen)
+        untrained = any(_is_trained(parameter) for parameter in self._frozen)
         for index, group in enumerate(self.param_groups):
             for parameter in group["params"]:
                 if (position := self._positions.get(id(parameter))) is None:
-                    untrained |= parameter.grad is not None
+                    untrained |= _is_trained(parameter)
                     continue
                 group_of[position] = index
                 if parameter.grad is not None and (settings[index]["rate"] or self._spec["name"] != "ftrl"):  # FTRL divides by the rate.
                     absent.discard(position)
         if untrained:
-            self._notes.add(Note.UNTRAINED)
+            raise RuntimeError(f"opt.step: {Note.UNTRAINED.value}")
         if not self._gang.controls:
             if settings != self._first_settings:
                 self._notes.add(Note.EDITION)
         elif self._wrapped is None:
             if not self._groups[0].keys().isdisjoint((*COMMON, "momentum", "betas", "eps")):
-                self._notes.add(Note.SETTINGS)
+                raise RuntimeError(f"opt.step: {Note.SETTINGS.value}")
         elif TORCH_SLOTS[groups.algorithm(self._kind, settings)] > TORCH_SLOTS[self._spec["name"]]:
-            self._notes.add(Note.SETTINGS)
+            raise RuntimeError(f"opt.step: {Note.SETTINGS.value}")
         return {"absent": sorted(absent), "groups": settings, "group_of": group_of}
 
     def _check_gradients(self) -> None:

@@ -1,4 +1,4 @@
-"""Warnings about loop behavior that Weir cannot honor. They appear in the replica's log and in the run's notes."""
+"""Messages about loop behavior that Weir cannot honor. As warnings, they appear in the replica's log and in the run's notes."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _DIFFERS = "so the result can differ from that of an uninterrupted run"
 
 
 class Note(enum.Enum):
-    """A warning. A member's position is the index of its flag in the parameter vector, so add new members at the end."""
+    """A warning or an error. A member's position is the index of its flag in the parameter vector, so add new members at the end."""
 
     RANDOM = (
         f"{_RESUMED} and draws random numbers, {_DIFFERS}; "
@@ -34,14 +34,17 @@ class Note(enum.Enum):
         "writes of replica 0 were used; derive them only from the step and from values that all replicas share"
     )
     UNTRAINED = (
-        "parameters that were unfrozen or added to the optimizer during the loop were not trained; "
+        "parameters that were unfrozen or added to the optimizer during the loop cannot be trained; "
         "wrap a torch.optim optimizer whose groups contain them from the start, and freeze them with requires_grad_(False)"
     )
     SETTINGS = (
-        "the loop changed an optimizer setting that is fixed once training starts, and the change was ignored; "
+        "the loop changed an optimizer setting that is fixed once training starts; "
         "wrap a torch.optim optimizer, and enable momentum, amsgrad or centered before the loop"
     )
-    CUSTOM = "the optimizer has its own step method or step hooks, which were not run; the servers apply the algorithm of torch.optim"
+    CUSTOM = (
+        "the optimizer has its own step method or step hooks, but the servers apply only the algorithm of torch.optim; "
+        "move that code into the loop, around opt.step(), or run the script as a gang (see docs/guides/distributed-scripts.md)"
+    )
     OPTIMIZER_STATE = (
         "the optimizer's state (moments, step counts) is on the parameter servers and starts at zero; "
         "it is not in the attribute state or in state_dict(), and state that the script loads, creates, clears or changes has no effect"
@@ -116,6 +119,11 @@ class Note(enum.Enum):
         "and so differs between replicas or from that start; call torch.manual_seed with the same seed in every replica before the setup"
     )
 
+
+STATE_WRITTEN = (
+    "the script loads, creates or clears the optimizer's state (moments, step counts), which is on the parameter servers and cannot "
+    "be set; remove that code, since Weir resumes the loop itself, or run the script as a gang (see docs/guides/distributed-scripts.md)"
+)
 
 FLAGS = 32  # elements of the parameter vector that are reserved for flags
 _ALL = list(Note)

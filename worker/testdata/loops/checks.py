@@ -11,7 +11,7 @@ import weir
 import weir._task.gang
 from torch import nn, optim
 from torch.utils.data import DataLoader, DistributedSampler
-from weir.replica.notes import Note
+from weir.replica.notes import STATE_WRITTEN, Note
 
 
 def loop(net: nn.Module, opt: Any, during: Callable[[], Any] = lambda: None) -> None:
@@ -25,6 +25,18 @@ def loop(net: nn.Module, opt: Any, during: Callable[[], Any] = lambda: None) -> 
 def unfreeze_without_group(net: nn.Module) -> None:
     net[0].requires_grad_(False)
     loop(net, weir.DistributedOptimizer(net, "sgd", rate=0.1), net[0].requires_grad_)
+
+
+def stale_gradient(net: nn.Module) -> None:
+    net(torch.ones(2)).sum().backward()
+    net[0].requires_grad_(False)
+    loop(net, weir.DistributedOptimizer(net, "sgd", rate=0.1))
+
+
+def load_after_training(net: nn.Module) -> None:
+    opt = weir.DistributedOptimizer(optim.Adam(net.parameters()))
+    loop(net, opt)
+    opt.load_state_dict(optim.Adam(net.parameters()).state_dict())
 
 
 def large_frozen_group(net: nn.Module) -> None:
@@ -81,16 +93,18 @@ def use_state(action: Callable[[Any, torch.Tensor], Any], wrapped: bool) -> Call
     return case
 
 
-STATE_USES: list[Callable[[Any, torch.Tensor], Any]] = [
+STATE_READS: list[Callable[[Any, torch.Tensor], Any]] = [
+    lambda opt, p: p in opt.state and opt.state.__delitem__(p),
+    lambda opt, p: opt.state[p].clear(),
+    lambda opt, _: [state["exp_avg"].zero_() for state in opt.state.values()],
+    lambda opt, _: copy.deepcopy(opt.state),
+]
+STATE_WRITES: list[Callable[[Any, torch.Tensor], Any]] = [
     lambda opt, _: opt.state.clear(),
     lambda opt, _: setattr(opt, "state", {}),
     lambda opt, p: opt.state.__setitem__(p, {}),
-    lambda opt, p: p in opt.state and opt.state.__delitem__(p),
     lambda opt, p: opt.state.pop(p, None),
-    lambda opt, p: opt.state[p].clear(),
-    lambda opt, _: [state["exp_avg"].zero_() for state in opt.state.values()],
     lambda opt, _: opt.load_state_dict(optim.AdamW(opt.param_groups[0]["params"]).state_dict()),
-    lambda opt, _: copy.deepcopy(opt.state),
 ]
 
 
@@ -232,14 +246,10 @@ def keep_model_per_replica(net: nn.Module) -> None:
 
 
 WARNED: dict[Callable[[nn.Module], None], list[Note]] = {
-    unfreeze_without_group: [Note.UNTRAINED],
+    stale_gradient: [],
+    load_after_training: [],
     large_frozen_group: [Note.FROZEN],
     large_frozen_module: [],
-    add_group: [Note.UNTRAINED],
-    enable_momentum: [Note.SETTINGS],
-    change_named_decay: [Note.SETTINGS],
-    hook: [Note.CUSTOM],
-    resume: [Note.OPTIMIZER_STATE],
     save: [Note.OPTIMIZER_STATE],
     double: [Note.PRECISION],
     half: [Note.PRECISION],
@@ -252,8 +262,17 @@ WARNED: dict[Callable[[nn.Module], None], list[Note]] = {
     lambda net: shuffle(net, seed=0): [],
     reenter: [Note.REENTERED],
     reset_without_effect: [],
-    preset_sums: [Note.OPTIMIZER_STATE],
-    **{use_state(action, wrapped): [Note.OPTIMIZER_STATE] for action in STATE_USES for wrapped in (True, False)},
+    **{use_state(action, wrapped): [Note.OPTIMIZER_STATE] for action in STATE_READS for wrapped in (True, False)},
+}
+IGNORED: dict[Callable[[nn.Module], None], str] = {
+    unfreeze_without_group: Note.UNTRAINED.value,
+    add_group: Note.UNTRAINED.value,
+    enable_momentum: Note.SETTINGS.value,
+    change_named_decay: Note.SETTINGS.value,
+    hook: Note.CUSTOM.value,
+    resume: STATE_WRITTEN,
+    preset_sums: STATE_WRITTEN,
+    **{use_state(action, wrapped): STATE_WRITTEN for action in STATE_WRITES for wrapped in (True, False)},
 }
 REJECTED: dict[str, Callable[[nn.Module], Any]] = {
     "NAdam: not supported by the parameter servers": lambda net: weir.DistributedOptimizer(optim.NAdam(net.parameters())),
@@ -284,7 +303,7 @@ def main() -> None:
             warnings.simplefilter("always")
             case(fresh())
         assert [str(each.message) for each in caught] == [note.value for note in notes], (case, [e.message for e in caught])
-    for text, case in REJECTED.items():
+    for text, case in [*REJECTED.items(), *((text, case) for case, text in IGNORED.items())]:
         try:
             case(fresh())
         except (RuntimeError, TypeError, ValueError) as error:

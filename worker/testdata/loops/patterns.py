@@ -402,4 +402,5 @@ class RatePerRank(Pattern):
 class ResetMoments(Pattern):
     def before(self, step: int) -> None:
         if (step, self.rank) == (7, 1):
-            self.inner.state.clear()
+            for state in self.inner.state.values():
+                state["exp_avg"].zero_()
