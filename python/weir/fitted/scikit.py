@@ -22,8 +22,8 @@ from weir.fitted.recognition import has_own_predict, is_instance
 from weir.fitted.verification import TOLERANCE, share_different
 
 MIN_RECORDS = 100  # real records that verify a conversion
-# An unverified conversion is kept for nodes that cannot run the model, unless more than the fraction MAX_DIFFERENT of the
-# records are off by more than GROSS.
+# An unverified conversion is kept for nodes that cannot run the model, unless a real record, or more than the fraction
+# MAX_DIFFERENT of the synthetic ones, is off by more than GROSS.
 MAX_DIFFERENT, GROSS = 0.02, 1e-3
 # Attributes of fitted histogram boosting, LightGBM, KBinsDiscretizer, Binarizer and nearest neighbors.
 FLOAT64_THRESHOLDS = ("_predictors", "_Booster", "bin_edges_", "threshold", "n_samples_fit_")
@@ -182,7 +182,7 @@ def _runner(graph: bytes, inputs: Inputs) -> Callable[[list[Any]], list[Any]]:
 def _verify(model: Any, run: Callable[[list[Any]], list[Any]], inputs: Inputs, records: Records | None) -> str:
     """Return why a conversion is in doubt, or "" if it is verified. Raise _Unfit if it is plainly wrong."""
 
-    def compare(sent: list[Any], want: list[Any], title: str, tolerance: float, max_gross: float = MAX_DIFFERENT) -> str:
+    def compare(sent: list[Any], want: list[Any], title: str, tolerance: float, max_gross: float = 0) -> str:
         got = run(sent)
         if not (share := share_different(got, want, tolerance)):
             return ""
@@ -194,7 +194,7 @@ def _verify(model: Any, run: Callable[[list[Any]], list[Any]], inputs: Inputs, r
     if records is None or len(records.sent[0]) < MIN_RECORDS:
         sent = inputs.synthesize()
         if want := _try_predict(Predictor(model, [*map(inputs.column, inputs.used)], bool(inputs.names)), sent):
-            compare(sent, want, "synthetic records", GROSS)
+            compare(sent, want, "synthetic records", GROSS, MAX_DIFFERENT)
         return f"its conversion to ONNX cannot be verified without {MIN_RECORDS} real records; {REFERENCE}"
     if doubt := compare(records.sent, records.want, "real records", TOLERANCE):
         return doubt
@@ -203,7 +203,7 @@ def _verify(model: Any, run: Callable[[list[Any]], list[Any]], inputs: Inputs, r
     # No convertible step distinguishes integers from floats, and the variations would need almost one call per record.
     predictor = Predictor(model, records.columns, bool(inputs.names), coupled=True)
     for title, sent in _variations(records):
-        if (want := _try_predict(predictor, sent)) and (doubt := compare(sent, want, f"records with {title}", TOLERANCE, max_gross=1)):
+        if (want := _try_predict(predictor, sent)) and (doubt := compare(sent, want, f"records with {title}", TOLERANCE)):
             return doubt
     return ""
 
