@@ -69,10 +69,9 @@ func (c *modelCache) verify(ctx context.Context, dir string, bundle *model.Bundl
 	if !bundle.Spec.Program.HasVerificationRecords() {
 		return nil
 	}
-	logger := cmp.Or(c.runtimes.Logger, slog.Default())
 	if dir == "" {
-		if runner, ok := bundle.Network.(*program.Runner); ok && len(runner.Differences()) > 0 {
-			logger.Warn("the module has other constants than in training", "model", bundle.Name, "constants", runner.Differences())
+		if runner, ok := bundle.Network.(*program.Runner); ok {
+			return runner.CheckConstants()
 		}
 		return nil
 	}
@@ -82,7 +81,7 @@ func (c *modelCache) verify(ctx context.Context, dir string, bundle *model.Bundl
 	}
 	note, err := program.Verify(records, bundle, m, nil)
 	if note != "" {
-		logger.Warn(note, "model", bundle.Name)
+		cmp.Or(c.runtimes.Logger, slog.Default()).Warn(note, "model", bundle.Name)
 	}
 	return err
 }

@@ -124,6 +124,17 @@ func (r *Runner) Differences() []string {
 	return r.bundle.Spec.Program.Layout.Hidden.Differences(r.hidden)
 }
 
+// CheckConstants returns a *VerificationError if there are Differences. It is for a model without verification records,
+// which would show whether the outputs depend on those constants.
+func (r *Runner) CheckConstants() error {
+	names := r.Differences()
+	if len(names) == 0 {
+		return nil
+	}
+	return &VerificationError{fmt.Sprintf("%s: %s has other values than in training; register it as a buffer in the constructor and train again, "+
+		"or export the model if its outputs do not depend on it", r.cfg.Program.Title(), list(names))}
+}
+
 // Outputs implements model.Network.
 func (r *Runner) Outputs(in model.Arrays, out []float32) (err error) {
 	r.mu.Lock()

@@ -167,6 +167,12 @@ func TestPythonHiddenStateIsReproducedOrRefused(t *testing.T) {
 					t.Errorf("got the note %q, want %q", note, test.note)
 				}
 				m.load(t)
+				if runner, ok := m.bundle.Network.(*program.Runner); ok && test.note == "" {
+					isUnseeded := strings.HasPrefix(test.way, "unseeded")
+					if err := runner.CheckConstants(); errors.As(err, new(*program.VerificationError)) != isUnseeded {
+						t.Errorf("as a checkpoint, which has no records: got %v", err)
+					}
+				}
 				loadNote, err := program.Verify(records, m.bundle, m.model, nil)
 				if test.refusal != "" {
 					if !errors.As(err, new(*program.VerificationError)) || !strings.Contains(err.Error(), test.refusal) {
