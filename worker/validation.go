@@ -257,11 +257,22 @@ func (j *validatedJob) validate(ctx context.Context, version uint64) (map[string
 	if err := v.scorer.Evaluate(ctx, evaluation); err != nil {
 		return nil, operator.LocateRecord(ctx, j.step.Files.Of(data), data, nil, err)
 	}
-	if record, found := evaluation.Invalid(); found && v.invalid == nil {
-		v.invalid = operator.InvalidPrediction(ctx, j.step.Files.Of(data), data, record)
-		j.step.Notes.Notef("validation scores are unreliable: %v", v.invalid)
+	metrics := evaluation.Metrics()
+	record, isInvalid := evaluation.Invalid()
+	if !isInvalid {
+		return metrics, nil
 	}
-	return evaluation.Metrics(), nil
+	if v.invalid == nil {
+		v.invalid = operator.InvalidPrediction(ctx, j.step.Files.Of(data), data, record)
+		j.step.Notes.Notef("validation: step %d has no valid score: %v", j.stepOf(version), v.invalid)
+	}
+	if j.config.Data.Schema.Edition.Has(edition.FiniteValidation) {
+		// Accuracy and AUC are finite even so. The stored scores change too, because a replacement worker ranks by them.
+		for name := range metrics {
+			metrics[name] = math.NaN()
+		}
+	}
+	return metrics, nil
 }
 
 // scoreVersion scores the version in j.parameters and waits for its checkpoint. It reports whether the job stops early.

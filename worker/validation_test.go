@@ -229,24 +229,34 @@ func TestValidationScoresMatchEvaluate(t *testing.T) {
 }
 
 func TestValidationWithoutAFiniteScoreNamesTheRecord(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		train, validation, err := dataloader.Describe(t.Context(), worker.OpenFile, dataloader.Description{
-			Edition: edition.Newest, Label: "y", Predict: "number", Normalize: "none",
-			Files: []dataloader.File{{Path: writeFile(t, "train.csv", "x,y\n"+strings.Repeat("1,150.5\n2,2500.5\n", 50))}},
-			Test:  []dataloader.File{{Path: writeFile(t, "validation.csv", "x,y\n0.1,1.5\n3e38,2.5\n")}},
+	for score, test := range map[string]struct{ predict, train, validation string }{
+		"rmse":     {"number", "1,150.5\n2,2500.5\n", "0.1,1.5\n3e38,2.5\n"},
+		"accuracy": {"class", "-1,0\n1,1\n", "-1,0\n3.4e38,1\n"}, // It is finite whatever the predictions are.
+	} {
+		t.Run(score, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				train, validation, err := dataloader.Describe(t.Context(), worker.OpenFile, dataloader.Description{
+					Edition: edition.Newest, Label: "y", Predict: test.predict, Normalize: "none",
+					Files: []dataloader.File{{Path: writeFile(t, "train.csv", "x,y\n"+strings.Repeat(test.train, 50))}},
+					Test:  []dataloader.File{{Path: writeFile(t, "validation.csv", "x,y\n"+test.validation)}},
+				})
+				if err != nil {
+					t.Fatal(err)
+				}
+				config := trainConfig(t)
+				config.Data, config.Validation, config.Model, config.Score = train, &validation, model.Spec{}, score
+				if test.predict == "class" {
+					config.Optimizer.Rate = 2 // The weight exceeds 1 at once, so that the prediction overflows.
+				}
+				g := newGang(t, config)
+				g.begin(1, 1)
+				if f := <-g.failure; !f.GetPermanent() || !strings.Contains(f.GetMessage(), "validation.csv, record 2") {
+					t.Errorf("got %v, want a permanent failure that names the record", f)
+				}
+				for _, tk := range g.tasks() {
+					tk.kill()
+				}
+			})
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		config := trainConfig(t)
-		config.Data, config.Validation, config.Model = train, &validation, model.Spec{}
-		g := newGang(t, config)
-		g.begin(1, 1)
-		if f := <-g.failure; !f.GetPermanent() || !strings.Contains(f.GetMessage(), "validation.csv, record 2") {
-			t.Errorf("got %v, want a permanent failure that names the record", f)
-		}
-		for _, tk := range g.tasks() {
-			tk.kill()
-		}
-	})
+	}
 }
