@@ -454,8 +454,28 @@ func (s *scriptPool) mergeOutputs(scriptOutputs, outputs map[string]any) {
 		delete(outputs, "loss")
 	}
 	for name, value := range scriptOutputs {
-		if _, exists := outputs[name]; !exists {
+		_, isTaken := outputs[name]
+		_, isNumber := value.(float64)
+		switch {
+		case !isTaken:
 			outputs[name] = value
+		case !s.edition.Has(edition.KeptOutputs):
+		case name == "loss" && isNumber:
+			outputs[name] = value
+		default: // Weir and later steps rely on the job's own value.
+			other := unusedName(name, scriptOutputs)
+			outputs[other] = value
+			s.notes.Notef("the script's output %s is stored as %s, because the job has its own output of that name", name, other)
+		}
+	}
+}
+
+// unusedName returns a name for a script's output that neither the job nor the script uses.
+func unusedName(name string, scriptOutputs map[string]any) string {
+	for {
+		name = "script_" + name
+		if _, exists := scriptOutputs[name]; !exists {
+			return name
 		}
 	}
 }

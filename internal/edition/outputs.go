@@ -1,5 +1,6 @@
 package edition
 
 // KeptOutputs is a rule of edition 9. An output keeps the files of all ranks by default, and an output value that names a
-// file in the work directory stores that file. Earlier editions delete such files, with a warning.
+// file in the work directory stores that file. Earlier editions delete such files, with a warning. They also drop an
+// output of a custom loop if its job has one of the same name.
 const KeptOutputs Edition = 9
