@@ -43,7 +43,7 @@ func push(t *testing.T, path string, names imported.Names, reference string) *pu
 	check(found.Name(path, names))
 	if reference != "" {
 		source, open := tableIn(t, "reference.csv", []byte(reference))
-		check(scoring.UseReference(t.Context(), found, source, open, func(string) {}))
+		check(scoring.UseReference(t.Context(), found, source, open))
 	}
 	store, err := blob.Open(t.Context(), "mem://")
 	check(err)

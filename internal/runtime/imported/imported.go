@@ -48,6 +48,9 @@ type Config struct {
 	Dir string
 	// Warn receives each warning about a model's predictions. If it is nil, they go to Logger.
 	Warn func(warning string)
+	// RefusesDefects makes Load fail for a version that an earlier release has imported incorrectly. Otherwise that is a
+	// warning, so that an upgrade stops no deployment.
+	RefusesDefects bool
 	// OnExit, if not nil, is called when the runtime process of the loaded model at prefix exits or hangs. cause is as in
 	// weirv1.RuntimeExit. It must not block.
 	OnExit func(prefix, cause string)
@@ -58,9 +61,25 @@ func (cfg Config) warn(prefix, warning string) {
 	case cfg.Warn != nil:
 		cfg.Warn(warning)
 	case cfg.Logger != nil:
-		cfg.Logger.Warn("model ignores a saved setting", "model", prefix, "warning", warning)
+		cfg.Logger.Warn("predictions may be wrong", "model", prefix, "warning", warning)
 	}
 }
+
+// reportDefects refuses a version with known errors in its predictions, or else warns of them.
+func (cfg Config) reportDefects(prefix string, defects []string) error {
+	if cfg.RefusesDefects && len(defects) > 0 {
+		return &DefectError{defects[0]}
+	}
+	for _, defect := range defects {
+		cfg.warn(prefix, defect)
+	}
+	return nil
+}
+
+// DefectError reports that a version was imported incorrectly. Loading it again fails again.
+type DefectError struct{ problem string }
+
+func (e *DefectError) Error() string { return e.problem }
 
 // Load loads a version of an imported model and replays its verification records. A difference is a *VerificationError.
 func Load(ctx context.Context, cfg Config, version *weirv1.ServedVersion) (Model, error) {
@@ -101,8 +120,9 @@ func start(ctx context.Context, cfg Config, d foreign.Description, prefix string
 	if err := d.DescribeScores(read); err != nil {
 		return nil, fmt.Errorf("%s: %w", prefix, err)
 	}
+	var defects []string
 	if d.TreatsScoresAsClasses() {
-		cfg.warn(prefix, scoresAsClassesWarning)
+		defects = append(defects, scoresAsClassesWarning)
 	}
 	signature := d.Signature
 	d.Signature = cmp.Or(d.Declared, signature) // The runtimes execute the files as they are.
@@ -121,9 +141,8 @@ func start(ctx context.Context, cfg Config, d foreign.Description, prefix string
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", prefix, err)
 		}
-		if err := n.graph.Check(); err != nil && cfg.Logger != nil { // An earlier release registered it without this check.
-			cfg.Logger.Warn("predictions may be wrong; register the model again to serve it with onnxruntime",
-				"model", prefix, "error", err)
+		if err := n.graph.Check(); err != nil { // An earlier release registered it without this check.
+			defects = append(defects, fmt.Sprintf("predictions may be wrong: %v; push the model again to run it with onnxruntime", err))
 		}
 		n.signature = d.Signature
 		m, declared = n, n.graph.Batch()
@@ -146,11 +165,16 @@ func start(ctx context.Context, cfg Config, d foreign.Description, prefix string
 		for _, warning := range p.loaded.Warnings {
 			warn(warning)
 		}
+		defects = append(defects, p.loaded.Defects...)
 		if cfg.OnExit != nil {
 			p.reportExits(func(cause string) { cfg.OnExit(prefix, cause) })
 		}
 		p.signature = d.Signature
 		m, declared = p, p.records
+	}
+	if err := cfg.reportDefects(prefix, defects); err != nil {
+		_ = m.Close() // The defect takes precedence.
+		return nil, err
 	}
 	// A cancelled probe would make a coupled model look independent.
 	m = adaptBatching(context.WithoutCancel(ctx), m, d.Records, declared)

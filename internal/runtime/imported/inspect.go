@@ -244,7 +244,7 @@ func probeTorch(ctx context.Context, subject string, paths, settings map[string]
 	}
 	defer p.Close() // A close error does not affect the result.
 	found.Description.Settings = p.loaded.Settings
-	found.Notes, found.Warnings = p.loaded.Notes, p.loaded.Warnings
+	found.Notes, found.Warnings = p.loaded.Notes, append(p.loaded.Defects, p.loaded.Warnings...)
 	found.Description.Verification = p.loaded.Verification
 	found.modules = p.loaded.Modules
 	if err := found.runProbes(ctx, p, 0); err != nil {

@@ -122,7 +122,7 @@ func inspectPretrained(ctx context.Context, root, lock string, settings map[stri
 	found := &Found{
 		Description: foreign.Description{Runtime: foreign.Transformers, Settings: p.loaded.Settings, Verification: p.loaded.Verification},
 		Paths:       paths, examples: map[string][]byte{"image": []byte(probeImage), "text": []byte("A short sentence.")},
-		Notes: p.loaded.Notes, Warnings: p.loaded.Warnings,
+		Notes: p.loaded.Notes, Warnings: append(p.loaded.Defects, p.loaded.Warnings...),
 	}
 	if dir != "." {
 		found.Notes = append(found.Notes, "the model is the directory "+dir)

@@ -50,6 +50,8 @@ type response struct {
 	// Notes and Warnings are as in Found. Warnings also apply to a registered model.
 	Notes    []string `json:"notes"`
 	Warnings []string `json:"warnings"`
+	// Defects are known errors in the predictions of a version that an earlier release has registered.
+	Defects []string `json:"defects"`
 }
 
 // call sends a request and waits for the response.

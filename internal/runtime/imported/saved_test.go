@@ -2,6 +2,7 @@ package imported
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -73,8 +74,16 @@ func TestPythonVersionKeepsTheRulesOfItsRegistration(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
+			version := register(t, store, found)
+			strict, err := Load(t.Context(), Config{Store: store, RefusesDefects: true}, version)
+			if errors.As(err, new(*DefectError)) != c.ignoresSettings {
+				t.Errorf("a load that refuses defects returned %v", err)
+			}
+			if err == nil {
+				defer strict.Close()
+			}
 			var warnings []string
-			m, err := Load(t.Context(), Config{Store: store, Warn: func(w string) { warnings = append(warnings, w) }}, register(t, store, found))
+			m, err := Load(t.Context(), Config{Store: store, Warn: func(w string) { warnings = append(warnings, w) }}, version)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -19,8 +19,8 @@ const InvertedAUC = 0.4
 const minDeviations = 4
 
 // UseReference sets the drift baselines of a model from a table that resembles its training data. It fails unless the
-// model can score a sample of that table, and calls warn if the predictions contradict the table's labels.
-func UseReference(ctx context.Context, found *imported.Found, source dataloader.Source, open dataloader.Opener, warn func(string)) error {
+// model can score a sample of that table, and also if the predictions contradict the table's labels.
+func UseReference(ctx context.Context, found *imported.Found, source dataloader.Source, open dataloader.Opener) error {
 	r, err := readReference(ctx, found.Description.Signature, source, open)
 	if err != nil {
 		return err
@@ -46,12 +46,18 @@ func UseReference(ctx context.Context, found *imported.Found, source dataloader.
 	found.Description.OutputBaseline = drift.NewOutputs(predictionNames(m.Info()), categories, s.Scored, drift.Scored{})
 	labels := r.classesOf(s.labels)
 	for class, name := range m.Info().Classes {
-		if auc, deviation := classAUC(s.values, labels, class); auc < InvertedAUC && 0.5-auc > minDeviations*deviation {
-			warn(fmt.Sprintf("the model is worse than chance on the reference table: its auc for the class %.40q is %.2f; %s", name, auc, ClassOrderAdvice(m)))
-			break
+		if auc, positives, negatives := classAUC(s.values, labels, class); IsInverted(auc, positives, negatives) {
+			return fmt.Errorf("the model is worse than chance on this table: its auc for the class %.40q is %.2f; %s", name, auc, ClassOrderAdvice(m))
 		}
 	}
 	return nil
+}
+
+// IsInverted reports whether an AUC on the given numbers of records is too far below 0.5 for a model that merely has no skill.
+func IsInverted(auc float64, numPositives, numNegatives int) bool {
+	pairs := float64(numPositives) * float64(numNegatives)
+	standardError := math.Sqrt(float64(numPositives+numNegatives+1) / (12 * pairs))
+	return auc < InvertedAUC && 0.5-auc > minDeviations*standardError
 }
 
 // ClassOrderAdvice returns a hint on how to check the class order of an imported classifier.
@@ -59,8 +65,8 @@ func ClassOrderAdvice(m Model) string {
 	if r, ok := m.(*reordered); ok {
 		m = r.Model
 	}
-	return fmt.Sprintf("its classes are named in the order %.200s; register it again with 'classes' in the order of its probabilities, "+
-		"which for an estimator is classes_ and usually sorted", strings.Join(m.Info().Classes, ", "))
+	return fmt.Sprintf("its classes are named in the order %.200s; register it with 'classes' in the order of its probabilities, "+
+		"which for an estimator is classes_ and usually sorted, or correct the table's labels", strings.Join(m.Info().Classes, ", "))
 }
 
 // classesOf returns the class of each label, or -1 if it has none.
@@ -76,9 +82,9 @@ func (r *reference) classesOf(labels []string) []int {
 	return classes
 }
 
-// classAUC returns the AUC of one class against the others, and its standard error for a model without skill. The AUC
-// is NaN unless both kinds of records occur.
-func classAUC(probabilities []float64, labels []int, class int) (auc, deviation float64) {
+// classAUC returns the AUC of one class against the others, and the number of records on each side. The AUC is NaN unless
+// both kinds of records occur.
+func classAUC(probabilities []float64, labels []int, class int) (auc float64, numPositives, numNegatives int) {
 	var positives, negatives []float64
 	for record, label := range labels {
 		p := probabilities[record*(len(probabilities)/len(labels))+class]
@@ -95,5 +101,5 @@ func classAUC(probabilities []float64, labels []int, class int) (auc, deviation 
 		}
 	}
 	pairs := len(positives) * len(negatives)
-	return float64(pairs+balance) / float64(2*pairs), math.Sqrt(float64(len(positives)+len(negatives)+1) / float64(12*pairs))
+	return float64(pairs+balance) / float64(2*pairs), len(positives), len(negatives)
 }

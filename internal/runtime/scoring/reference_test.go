@@ -55,7 +55,7 @@ func TestReferenceTableIsScored(t *testing.T) {
 	const header = "age,city,store,left\n"
 	for name, c := range map[string]struct{ model, header, classes, want string }{
 		"right order":       {complete, header, "no,yes", ""},
-		"wrong order":       {complete, header, "yes,no", `is 0.00; its classes are named in the order yes, no;`},
+		"wrong order":       {complete, header, "yes,no", `error: the model is worse than chance on this table: its auc for the class "yes" is 0.00; its classes are named in the order yes, no;`},
 		"no label":          {complete, "age,city,store,other\n", "yes,no", ""},
 		"no category names": {truncated, header, "no,yes", "error: the model cannot score this table: "},
 		"space in a name":   {edit.First(complete, "=age ", "=my_age "), "my " + header, "no,yes", "specify 'columns' (my age,city,store)"},
@@ -66,7 +66,7 @@ func TestReferenceTableIsScored(t *testing.T) {
 			t.Fatal(err)
 		}
 		var got string
-		if err := UseReference(t.Context(), found, table, source.Open, func(text string) { got += text }); err != nil {
+		if err := UseReference(t.Context(), found, table, source.Open); err != nil {
 			got = fmt.Sprint("error: ", err)
 		} else if found.Description.Baseline == nil {
 			t.Errorf("%s: no baseline", name)

@@ -90,7 +90,8 @@ def test_earlier_version_keeps_its_embeddings_and_warns(tmp_path):
         model, description = load_pretrained(tmp_path, settings)
         assert predict(model, TEXTS).shape == (len(TEXTS), 8)
         assert description["settings"] == {"padding": "true"}
-        assert all(key in " ".join(description["warnings"]) for key in ("truncate_dim=3", "query_length=4"))
+        assert "truncate_dim=3" in " ".join(description["defects"])
+        assert "query_length=4" in " ".join(description["defects"] + description["warnings"])
 
 
 def test_unknown_key_is_refused_if_it_changes_the_embeddings(tmp_path, monkeypatch):
@@ -136,7 +137,7 @@ def test_reranker_is_refused_and_its_example_serves_it(tmp_path):
     CrossEncoder(str(tmp_path / "base"), activation_fn=torch.nn.Identity()).save(str(tmp_path / "saved"))
     with pytest.raises(loading.Unsupported, match="reranker.*activation_fn.*examples/wrapped/reranker"):
         load_pretrained(tmp_path / "saved", {})
-    assert "activation_fn" in load_pretrained(tmp_path / "saved", EARLIER | {"padding": "true"})[1]["warnings"][0]
+    assert "activation_fn" in load_pretrained(tmp_path / "saved", EARLIER | {"padding": "true"})[1]["defects"][0]
 
     shutil.copytree(EXAMPLES / "reranker", tmp_path, dirs_exist_ok=True)
     expected = CrossEncoder(str(tmp_path / "saved")).predict(list(zip(TEXTS, TEXTS[::-1], strict=True)))
@@ -172,7 +173,7 @@ def test_earlier_version_keeps_its_default_arguments_and_warns(tmp_path):
     defaults.load_state_dict(trained.state_dict())
     model, description = load_checkpoint(tmp_path, EARLIER | {"weights": CHECKPOINT})
     np.testing.assert_array_equal(predict(model, NUMBERS), defaults(torch.from_numpy(NUMBERS)).detach())
-    assert "ignores activation in hyper_parameters;" in description["warnings"][0]
+    assert "ignores activation in hyper_parameters;" in description["defects"][0]
 
     _, description = load_checkpoint(tmp_path, {}, activation="tanh")
     assert saved.SETTING not in description["settings"]  # Earlier releases read this model correctly.

@@ -17,7 +17,7 @@ class Report:
     """Collects what a runtime finds in a model's files.
 
     A version keeps its predictions. One that was registered before its settings were applied therefore still ignores them,
-    and gets a warning. Weir then passes an empty SETTING.
+    and has a defect. Weir then passes an empty SETTING.
     """
 
     def __init__(self, settings: Mapping[str, str]) -> None:
@@ -25,6 +25,7 @@ class Report:
         self.is_registered = bool(settings.keys() - {SETTING})
         self.notes: list[str] = []
         self.warnings: list[str] = []
+        self.defects: list[str] = []
         self._depends_on_rule = False
 
     @property
@@ -32,12 +33,13 @@ class Report:
         """Whether to compare the model with the result of its library's own loader."""
         return self.is_strict and not self.is_registered
 
-    def applies(self, names: Sequence[str]) -> bool:
-        """Report whether to apply some settings that affect the predictions, and warn if not."""
+    def applies(self, names: Sequence[str], *, are_known: bool = True) -> bool:
+        """Report whether to apply some settings. Ignoring them is a defect if they are known to affect the predictions."""
         if names and self.is_strict:
             self._depends_on_rule = True
         elif names:
-            self.warnings.append(
+            problems = self.defects if are_known else self.warnings
+            problems.append(
                 f"predictions may be wrong: this version ignores {', '.join(names)}; "
                 "push the model again, or export it in a new run, which applies or refuses each setting"
             )
@@ -53,6 +55,7 @@ class Report:
             description["settings"] = description["settings"] | {SETTING: "applied"}
         description["notes"] = self.notes
         description["warnings"] = self.warnings
+        description["defects"] = self.defects
         return description
 
 

@@ -154,10 +154,13 @@ func noteHiddenRecords(step Step, prefix string) {
 	}
 }
 
-// loadError makes an error permanent if a model failed its verification.
+// loadError makes an error permanent if a model failed its verification, or has a defect.
 func loadError(err error) error {
 	if failed, ok := errors.AsType[*imported.VerificationError](err); ok {
 		return Permanent(failed)
+	}
+	if defect, ok := errors.AsType[*imported.DefectError](err); ok {
+		return Permanent(defect)
 	}
 	return err
 }
@@ -172,7 +175,7 @@ func useReference(ctx context.Context, step Step, found *imported.Found, table s
 	if err != nil {
 		return err
 	}
-	err = scoring.UseReference(ctx, found, records, step.files().Open, func(text string) { step.Notes.Notef("%s", text) })
+	err = scoring.UseReference(ctx, found, records, step.files().Open)
 	if !edition.Edition(step.Spec.GetEdition()).Has(edition.OutputBaseline) { // An output baseline would change the model's digest.
 		found.Description.OutputBaseline = nil
 	}

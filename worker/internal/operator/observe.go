@@ -30,7 +30,7 @@ func (s *Scorer) collect(data dataloader.Dataset) *evaluation.Records {
 // observe makes an evaluation of the whole table apply the model's decision threshold, and fill s.collected.
 func (s *Scorer) observe(e *model.Evaluation, schema model.Schema) {
 	info := s.Predictor.Info()
-	if info.Decision == nil && s.collected == nil {
+	if info.Decision == nil && s.ownClasses == nil && s.collected == nil {
 		return
 	}
 	sampler := evaluation.Sampler{Seed: reportSeed, Total: s.Table.Records()}
@@ -50,6 +50,8 @@ func (s *Scorer) observe(e *model.Evaluation, schema model.Schema) {
 			}
 			if d := info.Decision; d != nil {
 				classes[row] = int32(d.ClassAt(values[d.Class]))
+			} else if s.ownClasses != nil {
+				classes[row] = s.ownClasses[index]
 			}
 			if s.collected != nil && sampler.Take() {
 				record := recordOf(&b, row, classes, schema.Target)

@@ -11,6 +11,7 @@ import (
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/runtime/imported"
 	"github.com/weir-ml/weir/internal/runtime/program"
 	"github.com/weir-ml/weir/internal/runtime/scoring"
@@ -117,8 +118,11 @@ func openImported(
 	}
 	_, unrecognized := imported.FindOutputs(&signature, len(signature.Classes))
 	isRaw := unrecognized != nil && accepted == anyOutputs
-	warn := func(warning string) { step.Notes.Notef("%s", warning) }
-	loaded, err := imported.Load(ctx, imported.Config{Store: store, Logger: step.Logger, Warn: warn}, &weirv1.ServedVersion{Prefix: prefix})
+	cfg := imported.Config{
+		Store: store, Logger: step.Logger, Warn: func(warning string) { step.Notes.Notef("%s", warning) },
+		RefusesDefects: edition.Edition(step.Spec.GetEdition()).Has(edition.RefusedImports),
+	}
+	loaded, err := imported.Load(ctx, cfg, &weirv1.ServedVersion{Prefix: prefix})
 	if err != nil {
 		return nil, nil, fmt.Errorf("load the model: %w", loadError(CheckpointError(err)))
 	}

@@ -150,7 +150,9 @@ func (s *Scorer) predictAll(ctx context.Context, step Step, data dataloader.Data
 	}
 	width := info.Width()
 	builder := scoring.NewBatchBuilder(info, source.Markers())
-	outputs, overruled := make([]float32, 0, data.Records*width), 0
+	outputs := make([]float32, 0, data.Records*width)
+	var classes []int32
+	isOverruled := false // whether some class is not the most probable one
 	s.replayed = make([]float64, 0, cap(outputs))
 	var failure error // the model's error, which unlike a data error may be transient
 	flush := func() error {
@@ -167,9 +169,10 @@ func (s *Scorer) predictAll(ctx context.Context, step Step, data dataloader.Data
 			}
 			outputs = append(outputs, float32(x))
 		}
+		classes = append(classes, p.Classes...)
 		for row, class := range p.Classes {
 			if values := p.Values[row*width:][:width]; values[class] < slices.Max(values)-1e-6 {
-				overruled++
+				isOverruled = true
 			}
 		}
 		failure = err
@@ -187,8 +190,8 @@ func (s *Scorer) predictAll(ctx context.Context, step Step, data dataloader.Data
 	if err != nil {
 		return nil, cmp.Or(failure, DataError(err))
 	}
-	if overruled > 0 && info.Decision == nil {
-		step.Notes.Notef("the model's label is not its most probable class for %d records; the metrics use the most probable class", overruled)
+	if isOverruled && edition.Edition(step.Spec.GetEdition()).Has(edition.ScoredLabels) {
+		s.ownClasses = classes
 	}
 	if info.Classes != nil {
 		kernel.Log(outputs, outputs)

@@ -45,6 +45,11 @@ func (s *Scorer) addReport(ctx context.Context, step Step, config workflow.Evalu
 		report.Data.Sampled = records.Capacity()
 		step.Notes.Notef("the report, and metrics such as precision, recall and mae, are computed from a random sample of %d records", records.Capacity())
 	}
+	if config.Model.IsImported() {
+		if err := checkClassOrder(report, s.Predictor); err != nil {
+			return err
+		}
+	}
 	baseline := report.Baseline
 	if score, defined := report.Metrics[baseline.Metric]; defined && !baseline.Beaten {
 		advice := "check the label, the features and the training curve"
@@ -72,6 +77,23 @@ func (s *Scorer) addReport(ctx context.Context, step Step, config workflow.Evalu
 	outputs["report"], outputs["model_digest"] = cas.File{Name: "report.json", Bytes: ref.Bytes, Digest: ref.Digest}, report.Model.Digest
 	if score, defined := baseline.Metrics[baseline.Metric]; defined {
 		outputs["baseline"], outputs["beats_baseline"] = score, baseline.Beaten
+	}
+	return nil
+}
+
+// checkClassOrder fails if a report shows that the classes of an imported model are swapped. Its names come from the user, so
+// no other metric in the report describes the model as it was trained.
+func checkClassOrder(report *evaluation.Report, m scoring.Model) error {
+	records, total := make(map[string]int), 0
+	for _, class := range report.Classes {
+		records[class.Name] = class.Records
+		total += class.Records
+	}
+	for _, c := range report.Curves {
+		if scoring.IsInverted(c.AUC, records[c.Class], total-records[c.Class]) {
+			return Permanent(fmt.Errorf("model: it is worse than chance on this data: its auc for the class %.40q is %.2f; %s",
+				c.Class, c.AUC, scoring.ClassOrderAdvice(m)))
+		}
 	}
 	return nil
 }

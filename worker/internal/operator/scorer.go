@@ -113,6 +113,8 @@ type Scorer struct {
 	// replayed has the predictions that openReplay passes to the network, before they lose precision.
 	replayed  []float64
 	collected *evaluation.Records // see collect
+	// ownClasses has the class of each replayed prediction if some are not the most probable one, and is nil otherwise.
+	ownClasses []int32
 	// categorical counts the categorical values of the replayed predictions, and unknown counts those that the model
 	// never saw in training.
 	categorical, unknown int

@@ -35,7 +35,7 @@ func (s *Scorer) scoreSlices(ctx context.Context, data dataloader.Dataset, categ
 			if err != nil {
 				return nil, err
 			}
-			if s.Predictor != nil && s.Predictor.Info().Decision != nil {
+			if s.ownClasses != nil || (s.Predictor != nil && s.Predictor.Info().Decision != nil) {
 				delete(metrics, model.Accuracy) // Only the collected classes follow the threshold.
 			}
 			if s.collected != nil {

@@ -88,7 +88,7 @@ class Settings:
             raise loading.Unsupported(f"Weir does not apply {', '.join(self._unsupported)}", example="encoder")
         if (size := self._model.get("truncate_dim")) and report.applies([saved.describe(MODEL_FILE, "truncate_dim", size)]):
             self.truncate_dim = size
-        report.applies(self._unknown)  # A strict import checks them, so that later loads need not warn.
+        report.applies(self._unknown, are_known=False)  # A strict import checks them, so that later loads need not warn.
         if prompts := [name for name, prompt in (self._model.get("prompts") or {}).items() if prompt]:
             report.notes.append(
                 f"like encode, Weir adds none of the prompts in {MODEL_FILE} ({', '.join(prompts)}); prepend one to the text"

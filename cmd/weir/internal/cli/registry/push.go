@@ -132,7 +132,7 @@ func (opts *modelPushOptions) run(cmd *cobra.Command, args []string) error {
 		err = found.SetZeroAsMissing(zeroAsMissing, "--zero-as-missing")
 	}
 	if err == nil && opts.reference != "" {
-		if err = useReference(cmd.Context(), found, opts.reference, cmd.ErrOrStderr()); err != nil {
+		if err = useReference(cmd.Context(), found, opts.reference); err != nil {
 			err = fmt.Errorf("--reference: %w", err)
 		}
 	}

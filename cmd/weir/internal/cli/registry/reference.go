@@ -2,8 +2,6 @@ package registry
 
 import (
 	"context"
-	"fmt"
-	"io"
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
@@ -12,7 +10,7 @@ import (
 )
 
 // useReference is scoring.UseReference for a table on this machine: a file, a directory or a glob.
-func useReference(ctx context.Context, found *imported.Found, table string, warnings io.Writer) error {
+func useReference(ctx context.Context, found *imported.Found, table string) error {
 	paths, err := source.Find(ctx, table)
 	if err != nil {
 		return err
@@ -25,5 +23,5 @@ func useReference(ctx context.Context, found *imported.Found, table string, warn
 	if err != nil {
 		return err
 	}
-	return scoring.UseReference(ctx, found, records, source.Open, func(text string) { fmt.Fprintln(warnings, "warning:", text) })
+	return scoring.UseReference(ctx, found, records, source.Open)
 }
