@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/blobtest"
@@ -47,6 +48,9 @@ func TestDirectoryCleansUpAfterDeadWriters(t *testing.T) {
 	// Simulate a writer that was killed mid-write.
 	torn := filepath.Join(dir, "~writing", "TORN")
 	if err := os.WriteFile(torn, []byte("con"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Chtimes(torn, time.Time{}, time.Now().Add(-2*time.Hour)); err != nil {
 		t.Fatal(err)
 	}
 	if objects, err := first.List(t.Context(), ""); err != nil || len(objects) != 1 {

@@ -16,6 +16,8 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"github.com/weir-ml/weir/internal/host/atomicfile"
 	"github.com/weir-ml/weir/internal/host/checksum"
 )
@@ -355,8 +357,12 @@ func (d *directory) writeOnce(ctx context.Context, key string, content []byte, s
 // minPreallocateBytes is the smallest file size for which disk space is preallocated, which makes the fsync faster.
 const minPreallocateBytes = 256 << 10
 
-// createTemp creates an empty file in tempDir. The file stays locked while it is open, so that removeStaleTemps can
-// distinguish a write in progress from the leftovers of a dead process.
+// staleTempAge is how long a temporary file must be unchanged before it counts as the leftover of a dead process. A lock alone
+// cannot show that: other machines do not see the locks of a mount with local locks, and some mounts have none.
+const staleTempAge = time.Hour
+
+// createTemp creates an empty file in tempDir. Where the file system has locks, the file stays locked while it is open, which
+// protects it even if its writer is paused or a clock is wrong.
 func (d *directory) createTemp() (*os.File, string, error) {
 	for {
 		name := path.Join(tempDir, rand.Text())
@@ -364,10 +370,8 @@ func (d *directory) createTemp() (*os.File, string, error) {
 		if err != nil {
 			return nil, "", err
 		}
-		if err := lock(file, syscall.LOCK_EX); err != nil {
-			return nil, "", errors.Join(err, d.root.Remove(name), file.Close())
-		}
-		// A concurrent removeStaleTemps may have deleted the file before it was locked. If so, try again.
+		_ = lock(file, syscall.LOCK_EX) // see staleTempAge
+		// A process with a wrong clock or of an earlier release may have deleted the file before it was locked. If so, try again.
 		if _, err := d.root.Stat(name); err == nil {
 			return file, name, nil
 		}
@@ -390,6 +394,9 @@ func (d *directory) removeStaleTemps(ctx context.Context) error {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
+		if info, err := entry.Info(); err != nil || time.Since(info.ModTime()) < staleTempAge {
+			continue
+		}
 		name := path.Join(tempDir, entry.Name())
 		file, err := d.root.Open(name)
 		if errors.Is(err, fs.ErrNotExist) {
@@ -398,7 +405,8 @@ func (d *directory) removeStaleTemps(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if lock(file, syscall.LOCK_EX|syscall.LOCK_NB) == nil {
+		// NFS grants only a shared lock on a file that is open for reading.
+		if !errors.Is(lock(file, syscall.LOCK_SH|syscall.LOCK_NB), syscall.EWOULDBLOCK) {
 			err = d.root.Remove(name)
 		}
 		if err := errors.Join(err, file.Close()); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -408,12 +416,21 @@ func (d *directory) removeStaleTemps(ctx context.Context) error {
 	return nil
 }
 
+// flock is syscall.Flock, except in tests of mounts that have local locks or none.
+var flock = syscall.Flock
+
 func lock(file *os.File, how int) error {
 	for {
-		if err := syscall.Flock(int(file.Fd()), how); !errors.Is(err, syscall.EINTR) {
+		if err := flock(int(file.Fd()), how); !errors.Is(err, syscall.EINTR) {
 			return err
 		}
 	}
+}
+
+// ProbeWrite blocks for as long as writes to the store in a directory do. It only sets the time of tempDir, so it needs no free
+// space, and leaves nothing behind.
+func ProbeWrite(directory string) {
+	_ = unix.Utimes(path.Join(directory, tempDir), nil) // A refusal is a response too.
 }
 
 // syncPath syncs dir after a change to it, and then the entries of its ancestors that are not yet known to be durable.

@@ -73,7 +73,7 @@ func (r Reserve) lacksRoom(bytes int) bool {
 	if err != nil {
 		return IsNoSpace(err)
 	}
-	defer os.Remove(file.Name()) // Otherwise the next process that opens the store removes it.
+	defer os.Remove(file.Name()) // Otherwise removeStaleTemps removes it.
 	for piece := incompressiblePiece(); bytes > 0 && err == nil; bytes -= pieceBytes {
 		_, err = file.Write(piece[:min(bytes, pieceBytes)])
 	}

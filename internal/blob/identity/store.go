@@ -23,6 +23,8 @@ const (
 	bucketInterval = time.Minute
 	// pollInterval is the pause between the checks of Watch and of a waiting call.
 	pollInterval = time.Second
+	// writeInterval is the pause between the write probes of Watch, which all machines send to one file server.
+	writeInterval = 5 * time.Second
 )
 
 // errUnbound is returned by a Store before Bind. Only an agent uses its store that early.
@@ -49,6 +51,11 @@ type Owner struct {
 	// Adopt, if set, decides whether a store without the marker may be used, and may mark it. If it returns an empty
 	// objection, one call proceeds.
 	Adopt func(ctx context.Context, store blob.Store) (objection string, err error)
+	// Reject, if set, may object to a store that has the marker, such as an outdated copy. The result is remembered for as
+	// long as it is no objection and Generation returns the same value. Generation must not block. While it is 0,
+	// there is nothing to object to.
+	Reject     func(ctx context.Context, store blob.Store) (objection string, err error)
+	Generation func() uint64
 }
 
 // Cluster returns an Owner with a fixed ID that adopts no store.
@@ -62,6 +69,8 @@ type Store struct {
 	cfg       Config
 	directory string      // empty for a bucket
 	guard     *hang.Guard // nil for a bucket, whose client has timeouts
+	// probeWrite is blob.ProbeWrite, except in tests.
+	probeWrite func(directory string)
 
 	owner   atomic.Pointer[Owner]
 	opened  atomic.Pointer[handle]
@@ -75,13 +84,15 @@ type handle struct {
 	root fs.FileInfo
 	// verifiedAt is when the marker of a bucket was last found.
 	verifiedAt atomic.Pointer[time.Time]
+	// generation is the last Owner.Generation in which Owner.Reject had no objection.
+	generation atomic.Uint64
 }
 
 // Open returns a Store that refuses all calls until Bind. It neither creates nor opens a directory yet.
 func Open(ctx context.Context, cfg Config) (*Store, error) {
 	cfg.Logger = cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))
 	if directory, ok := blob.DirectoryOf(cfg.URL); ok {
-		s := &Store{cfg: cfg, directory: directory}
+		s := &Store{cfg: cfg, directory: directory, probeWrite: blob.ProbeWrite}
 		s.guard = hang.NewGuard(s.probe)
 		return s, nil
 	}
@@ -94,13 +105,15 @@ func Open(ctx context.Context, cfg Config) (*Store, error) {
 	return s, nil
 }
 
-// probe looks up a new name in the directory, which no cache can know. Any answer will do.
+// probe looks up a new name in the directory, which no cache can know, and writes, because a frozen file system still
+// responds to lookups. Any response will do.
 func (s *Store) probe() {
 	if h := s.opened.Load(); h != nil {
 		_, _ = blob.Stat(context.Background(), h.store, rand.Text())
 	} else {
 		_, _ = os.Lstat(filepath.Join(s.directory, rand.Text()))
 	}
+	s.probeWrite(s.directory)
 }
 
 // Bind sets the owner of the store.
@@ -139,10 +152,19 @@ func (s *Store) Missing() error {
 
 // Watch keeps Fault current in an idle process, until ctx is canceled. It sends no requests to a healthy bucket.
 func (s *Store) Watch(ctx context.Context) {
-	for wait.Sleep(ctx, pollInterval) {
-		if s.directory != "" || s.Missing() != nil {
-			_ = s.Check(ctx) // Fault has the result.
+	for wroteAt := time.Now(); wait.Sleep(ctx, pollInterval); {
+		if s.directory == "" && s.Missing() == nil {
+			continue
 		}
+		if s.Check(ctx) != nil || s.directory == "" || time.Since(wroteAt) < writeInterval {
+			continue // Fault has the result.
+		}
+		// The writes that block may all be those of other processes, such as the tasks of an agent.
+		_ = s.run(hang.FailFast(ctx), func(context.Context, blob.Store) error {
+			s.probeWrite(s.directory)
+			return nil
+		})
+		wroteAt = time.Now()
 	}
 }
 
@@ -167,6 +189,9 @@ func (s *Store) verify(ctx context.Context) (blob.Store, error) {
 	h, err := s.current(ctx, cluster)
 	if err == nil && cluster != "" {
 		err = s.checkMarker(ctx, h, owner, cluster)
+	}
+	if err == nil && owner.Reject != nil {
+		err = s.checkGeneration(ctx, h, owner, cluster)
 	}
 	if missing, ok := errors.AsType[*MissingError](err); ok && s.missing.Swap(missing) == nil {
 		s.cfg.Logger.Error("waiting for the cluster's blob store", "error", err)
@@ -239,6 +264,23 @@ func (s *Store) checkMarker(ctx context.Context, h *handle, owner *Owner, cluste
 		return err
 	}
 	return missing
+}
+
+// checkGeneration returns a MissingError if the owner rejects a store.
+func (s *Store) checkGeneration(ctx context.Context, h *handle, owner *Owner, cluster string) error {
+	generation := owner.Generation()
+	if h.generation.Load() == generation {
+		return nil
+	}
+	objection, err := owner.Reject(ctx, h.store)
+	if err != nil {
+		return err
+	}
+	if objection != "" {
+		return &MissingError{URL: s.cfg.URL, Cluster: cluster, Detail: objection}
+	}
+	h.generation.Store(generation)
+	return nil
 }
 
 // Close implements blob.Store.
