@@ -50,8 +50,8 @@ func TestSettingsUploadWhatTheyName(t *testing.T) {
 
 	for _, command := range [][]string{{"submit", "--from-run"}, {"run", "retry"}} {
 		r := p.weir(t, append(command, first, "--watch", "--set=count.code=other")...)
-		if !strings.Contains(r.stderr, `"other" was not uploaded`) {
-			t.Errorf("%s does not warn of the missing code: %+v", command, r)
+		if r.code == 0 || !strings.Contains(r.stderr, `"other" was not uploaded with this workflow; to upload it`) {
+			t.Errorf("%s does not refuse the missing code: %+v", command, r)
 		}
 	}
 }

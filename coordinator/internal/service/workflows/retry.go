@@ -51,8 +51,11 @@ func (h Handler) RetryRun(ctx context.Context, request *weirv1.RetryRunRequest) 
 	if err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
-	warnings := c.discardWarnings(ctx, run, request, retry)
-	warnings = append(warnings, retryCodeWarnings(run, retry)...)
+	codeWarnings, err := checkRetryCode(run, retry)
+	if err != nil {
+		return nil, err
+	}
+	warnings := append(c.discardWarnings(ctx, run, request, retry), codeWarnings...)
 	if request.GetDryRun() {
 		return &weirv1.RetryRunResponse{Warnings: warnings}, nil
 	}

@@ -104,7 +104,11 @@ func (h Handler) SubmitRun(ctx context.Context, request *weirv1.SubmitRunRequest
 	if fromRun != nil || run.Spec != unchangedSpec {
 		before := workflow.SeenFolders(unchangedSpec, run.Workflows, fromRun.GetSteps())
 		after := workflow.SeenFolders(run.Spec, run.Workflows, run.Steps)
-		warnings = append(warnings, missingCodeWarnings(run, before, after)...)
+		codeWarnings, err := checkCode(run, run.Steps, before, after)
+		if err != nil {
+			return nil, err
+		}
+		warnings = append(warnings, codeWarnings...)
 	}
 	switch {
 	case fromRun == nil:
