@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weir-ml/weir/agent/internal/process"
+	"github.com/weir-ml/weir/agent/internal/shareddir"
 	"github.com/weir-ml/weir/agent/internal/workdir"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
@@ -42,8 +43,8 @@ type checkpointStore interface {
 }
 
 // checkpointUploader uploads a command's checkpoints to the blob store. Whatever the command renames into
-// $WEIR_CHECKPOINTS is a checkpoint, and the latest one is restored there when the command restarts. It is not safe for
-// concurrent use.
+// $WEIR_CHECKPOINTS is a checkpoint, and the latest one is restored there when the command restarts, together with any other
+// entries (CK11). It is not safe for concurrent use.
 type checkpointUploader struct {
 	store        blob.Store
 	location     command.Location // identifies the next checkpoint
@@ -59,10 +60,18 @@ type checkpointUploader struct {
 	unwatch     func()
 	gang        bool // other ranks may write parts of a checkpoint
 	alwaysPrune bool // older entries are deleted, however the newest one was written
-	keepsOthers bool // entries that do not look like older checkpoints are not deleted
 	rank        uint32
 	deleted     string // the first deleted entry that does not look like an older checkpoint
 	warn        func(text string)
+
+	// whole stores the whole directory. It is nil in editions that store only the newest entry. Once it is used, storesWhole
+	// stays set, because only a later checkpoint of that format lets the sweep delete its files.
+	whole         *shareddir.Private
+	storesWhole   bool
+	commitSeenAt  time.Time // when a renamed entry that is not stored yet was first found
+	exitedCleanly bool      // so its files are complete
+	// reportRankFiles is set on ranks other than 0, in editions that have whole.
+	reportRankFiles func(context.Context)
 }
 
 // creationKind describes how an entry was created in the checkpoint directory.
@@ -75,7 +84,7 @@ const (
 	creationUnknown                     // the system does not report renames
 )
 
-// Warnings for commands that lose files because they do not share their checkpoint directory.
+// Warnings for commands that do not share their checkpoint directory. Since edition.KeptOutputs, only otherRanksWarning occurs.
 const (
 	partialWarning = "only %s was restored, so the result may differ from an uninterrupted run; Weir restores only the newest file or " +
 		"directory that rank 0 wrote to $WEIR_CHECKPOINTS; to restore all files of all ranks, set 'checkpoints: shared'"
@@ -96,6 +105,7 @@ type checkpointEntry struct {
 	name         string
 	ctime, mtime int64 // ctime and mtime in nanoseconds; a rename updates only ctime
 	inode        uint64
+	isDir        bool
 }
 
 // nextCheckpoint returns the location of the first checkpoint that a task saves.
@@ -126,14 +136,14 @@ func (r *runner) openCheckpoints(
 	}
 	s := &checkpointUploader{store: store, user: w.User, dir: filepath.Join(w.Path, "checkpoints"), log: launch.Stderr, onCheckpoint: onStatus}
 	s.gang, s.alwaysPrune = launch.Spec.GetGang().GetSize() > 1, !edition.Edition(launch.Spec.GetEdition()).Has(edition.KeptCheckpoints)
-	s.keepsOthers = edition.Edition(launch.Spec.GetEdition()).Has(edition.KeptOutputs)
+	keepsAll := edition.Edition(launch.Spec.GetEdition()).Has(edition.KeptOutputs)
 	s.location, s.rank = nextCheckpoint(launch.Spec), launch.Spec.GetGang().GetRank()
 	s.warn = func(text string) { warn(launch.Stdout, w, text) }
 	if err := os.Mkdir(s.dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create the command's checkpoint directory: %w", err)
 	}
 	launch.Environment = append(launch.Environment, "WEIR_CHECKPOINTS="+s.dir)
-	if known := launch.Spec.GetSaved(); len(known) > 0 {
+	if known := resumableCheckpoints(launch, w); len(known) > 0 {
 		found, _, err := command.Fetch(ctx, store, known, s.dir)
 		if ctx.Err() != nil {
 			return nil, context.Cause(ctx)
@@ -143,6 +153,12 @@ func (r *runner) openCheckpoints(
 		}
 		if found == nil {
 			return nil, fmt.Errorf("none of the command's checkpoints can be read: %w", err)
+		}
+		s.storesWhole = found.GetShared()
+		if keepsAll && s.rank == 0 {
+			if err := s.checkRankFiles(ctx, found); err != nil {
+				return nil, err
+			}
 		}
 		if partial, err := command.IsPartial(ctx, store, found); err != nil {
 			return nil, fmt.Errorf("read checkpoint %d: %w", found.GetVersion(), err)
@@ -154,6 +170,11 @@ func (r *runner) openCheckpoints(
 		s.warn(otherRanksWarning)
 	}
 	s.lastUploaded = s.newest()
+	if keepsAll && s.rank == 0 {
+		s.whole = shareddir.NewPrivate(w.Path, store, s.location, w.User)
+	} else if keepsAll {
+		s.reportRankFiles = s.rankFileReporter()
+	}
 	s.creationOf, s.unwatch = watchRenames(s.dir)
 	return s, nil
 }
@@ -170,25 +191,27 @@ func (u *checkpointUploader) start() (end func(exitedCleanly, stopped bool)) {
 	if u == nil {
 		return func(bool, bool) {}
 	}
-	if u.rank > 0 { // Only rank 0 saves for a gang.
-		return func(exitedCleanly, stopped bool) {
-			if !exitedCleanly || stopped {
-				u.reportLostFiles()
-			}
-		}
-	}
 	stopScans := background(context.Background(), func(ctx context.Context) {
 		for interval := saveInterval; wait.Sleep(ctx, interval); {
 			startTime := time.Now()
-			u.scan(ctx, false)
+			if u.rank == 0 { // Only rank 0 saves for a gang.
+				u.scan(ctx, false)
+			} else if u.reportRankFiles != nil {
+				u.reportRankFiles(ctx)
+			}
 			interval = max(saveInterval, saveFactor*time.Since(startTime))
 		}
 	})
 	return func(exitedCleanly, stopped bool) {
 		stopScans()
-		if !exitedCleanly || stopped {
+		switch {
+		case exitedCleanly && !stopped:
+		case u.rank > 0:
+			u.reportLostFiles()
+		default:
 			ctx, cancel := context.WithTimeout(context.Background(), lastSaveTimeout)
 			defer cancel()
+			u.exitedCleanly = exitedCleanly
 			u.scan(ctx, true)
 		}
 	}
@@ -198,9 +221,12 @@ func (u *checkpointUploader) start() (end func(exitedCleanly, stopped bool)) {
 // shown after a restart. Checkpoints written by weir.checkpoint() do not count, because scripts save the same state on
 // all ranks for simplicity.
 func (u *checkpointUploader) reportLostFiles() {
+	ctx, cancel := context.WithTimeout(context.Background(), markTimeout)
+	defer cancel()
+	if u.reportRankFiles != nil {
+		u.reportRankFiles(ctx)
+	}
 	if found := u.newest(); found.name != "" && found != u.lastUploaded && withoutDigits(strings.TrimSuffix(found.name, ".safetensors")) != "" {
-		ctx, cancel := context.WithTimeout(context.Background(), markTimeout)
-		defer cancel()
 		_ = command.MarkLostRanks(ctx, u.store, u.location) // only a warning depends on it
 	}
 }
@@ -210,38 +236,49 @@ func withoutDigits(name string) string {
 	return strings.Join(strings.FieldsFunc(name, unicode.IsDigit), "")
 }
 
-// scan uploads the newest entry if it is new. An entry that was not renamed into place may be half written, so it must be
-// unchanged between two scans. Older entries are deleted only for a command that commits its checkpoints. Other commands
-// manage their own files and may return to an older checkpoint, as frameworks do for the best model.
+// scan stores a checkpoint if there is a new one.
 func (u *checkpointUploader) scan(ctx context.Context, exited bool) {
 	found := u.newest()
+	u.storesWhole = u.whole != nil && (u.storesWhole || u.needsWhole(found))
+	var err error
+	if u.storesWhole {
+		err = u.scanWhole(ctx, exited)
+	} else {
+		err = u.scanNewest(ctx, found, exited)
+	}
+	if err != nil && err.Error() != u.lastError && (exited || ctx.Err() == nil) {
+		u.lastError = err.Error()
+		fmt.Fprintf(u.log, "weir: checkpoint %s was not stored: %v\n", found.name, err)
+	}
+}
+
+// scanNewest uploads the newest entry if it is new. An entry that was not renamed into place may be half written, so it must be
+// unchanged between two scans. Older entries are deleted only for a command that commits its checkpoints. Other commands
+// manage their own files and may return to an older checkpoint, as frameworks do for the best model.
+func (u *checkpointUploader) scanNewest(ctx context.Context, found checkpointEntry, exited bool) error {
 	creation := u.creationOf(found.name)
 	renamed := found.ctime > found.mtime
-	stable := found == u.last || renamed || (exited && (creation == createdByRename || creation == createdByCommit))
+	stable := found == u.last || renamed || u.exitedCleanly || (exited && (creation == createdByRename || creation == createdByCommit))
 	u.last = found
 	if found == u.lastUploaded || found.name == "" || !stable {
-		return
+		return nil
 	}
-	isCommitted := creation == createdByCommit || (creation == creationUnknown && renamed)
+	isCommitted := u.isCommitted(found)
 	c, err := u.put(ctx, found, !isCommitted)
-	if now := u.newest(); err == nil && now.inode == found.inode && now != found {
-		return // it was modified during the upload
-	}
 	if err != nil {
-		if reason := err.Error(); reason != u.lastError && (exited || ctx.Err() == nil) {
-			u.lastError = reason
-			fmt.Fprintf(u.log, "weir: checkpoint %s was not stored: %v\n", found.name, err)
-		}
-		return
+		return err
+	}
+	if now := u.newest(); now.inode == found.inode && now != found {
+		return nil // it was modified during the upload
 	}
 	u.lastUploaded = found
 	u.location.Version++
 	u.onCheckpoint(c)
 	if !isCommitted && !u.alwaysPrune {
-		return
+		return nil
 	}
 	u.forEachEntry(func(other checkpointEntry) {
-		if other.isOlderThan(found) && (other.isVersionOf(found) || !u.keepsOthers) {
+		if other.isOlderThan(found) && (other.isVersionOf(found) || u.whole == nil) {
 			if u.deleted == "" && !other.isVersionOf(found) {
 				u.deleted = other.name
 				u.warn(fmt.Sprintf(deletedWarning, other.name))
@@ -249,17 +286,15 @@ func (u *checkpointUploader) scan(ctx context.Context, exited bool) {
 			_ = u.user.Do(func() error { return os.RemoveAll(filepath.Join(u.dir, other.name)) }) // leftovers are deleted with the work directory
 		}
 	})
+	return nil
 }
 
 // put stores an entry. unmanaged means that the command did not commit the entry, so the command's state may include
 // other files too.
 func (u *checkpointUploader) put(ctx context.Context, e checkpointEntry, unmanaged bool) (*weirv1.Checkpoint, error) {
-	entries, hasOthers := 0, false
-	u.forEachEntry(func(other checkpointEntry) {
-		entries++
-		hasOthers = hasOthers || !other.isVersionOf(e)
-	})
-	if (u.keepsOthers && hasOthers) || (unmanaged && (u.gang || entries > 1)) {
+	entries := 0
+	u.forEachEntry(func(checkpointEntry) { entries++ })
+	if unmanaged && u.whole == nil && (u.gang || entries > 1) {
 		if err := command.MarkPartial(ctx, u.store, u.location); err != nil {
 			return nil, err
 		}
@@ -296,7 +331,7 @@ func (u *checkpointUploader) forEachEntry(visit func(checkpointEntry)) {
 		if strings.HasPrefix(item.Name(), ".") || unix.Stat(filepath.Join(u.dir, item.Name()), &found) != nil {
 			continue
 		}
-		visit(checkpointEntry{name: item.Name(), ctime: found.Ctim.Nano(), mtime: found.Mtim.Nano(), inode: found.Ino})
+		visit(checkpointEntry{name: item.Name(), ctime: found.Ctim.Nano(), mtime: found.Mtim.Nano(), inode: found.Ino, isDir: item.IsDir()})
 	}
 }
 

@@ -327,7 +327,7 @@ func (r *runner) startFailure(spec *weirv1.TaskSpec, err error) *weirv1.TaskStat
 		// A missing program or directory would be missing in the next attempt too.
 		Permanent: errors.Is(err, exec.ErrNotFound) || errors.Is(err, os.ErrNotExist) || errors.Is(err, os.ErrPermission) || errors.Is(err, errNoSecret),
 	}
-	if errors.As(err, new(workdir.InvalidCommandError)) || errors.Is(err, blob.ErrDamaged) {
+	if errors.As(err, new(workdir.InvalidCommandError)) || errors.Is(err, blob.ErrDamaged) || errors.Is(err, errLostRankFiles) {
 		exit.Permanent = true
 	} else {
 		r.attributeRejection(spec, err, exit)

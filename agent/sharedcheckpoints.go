@@ -31,21 +31,33 @@ func sharesCheckpoints(spec *weirv1.TaskSpec) bool {
 const skippedWarning = "checkpoint %d was skipped as possibly incomplete, because the command failed after resuming from it; " +
 	"to store only complete checkpoints, call weir.checkpoint().commit(step) after each save"
 
+// resumableCheckpoints returns the checkpoints from which a command may resume, and warns if the newest is not among them (CK3).
+func resumableCheckpoints(launch *process.Launch, w *workdir.Dir) []*weirv1.Checkpoint {
+	spec := launch.Spec
+	skipped := spec.GetSkippedCheckpoint()
+	if skipped == 0 {
+		return spec.GetSaved()
+	}
+	if skipped+1 == nextCheckpoint(spec).Version && spec.GetGang().GetRank() == 0 {
+		text := fmt.Sprintf(skippedWarning, skipped)
+		if !sharesCheckpoints(spec) {
+			text += ", with 'checkpoints: shared'"
+		}
+		warn(launch.Stdout, w, text)
+	}
+	return slices.DeleteFunc(slices.Clone(spec.GetSaved()), func(c *weirv1.Checkpoint) bool { return c.GetVersion() == skipped })
+}
+
 func (r *runner) openSharedCheckpoints(
 	ctx context.Context, store blob.Store, launch *process.Launch, w *workdir.Dir, onCheckpoint func(*weirv1.Checkpoint),
 ) (checkpointStore, error) {
 	spec := launch.Spec
-	skipped := spec.GetSkippedCheckpoint()
 	dir, err := shareddir.Open(ctx, shareddir.Config{
 		Root: shareddir.Root, Store: store, Location: nextCheckpoint(spec), Rank: spec.GetGang().GetRank(), Size: max(1, spec.GetGang().GetSize()),
-		Saved: slices.DeleteFunc(slices.Clone(spec.GetSaved()), func(c *weirv1.Checkpoint) bool { return c.GetVersion() == skipped }),
-		User:  w.User, Log: launch.Stdout, OnCheckpoint: onCheckpoint,
+		Saved: resumableCheckpoints(launch, w), User: w.User, Log: launch.Stdout, OnCheckpoint: onCheckpoint,
 	})
 	if err != nil {
 		return nil, err
-	}
-	if skipped+1 == nextCheckpoint(spec).Version && skipped > 0 && spec.GetGang().GetRank() == 0 {
-		warn(launch.Stdout, w, fmt.Sprintf(skippedWarning, skipped))
 	}
 	launch.Environment = append(launch.Environment, dir.Environment()...)
 	return sharedCheckpoints{dir, w}, nil

@@ -28,6 +28,7 @@ from weir.reproducible.iterables import Batches, Numbers, kept
 T = TypeVar("T")
 
 SUFFIX = ".safetensors"
+SAVED_NAME = rf"\d{{12}}({re.escape(SUFFIX)})?"  # the entries that Checkpoint.save writes
 METADATA_KEY = "weir"  # the metadata entry that describes how the arrays are nested in the saved value
 DTYPE_CODES = {
     "bool": "BOOL", "uint8": "U8", "int8": "I8", "uint16": "U16", "int16": "I16", "uint32": "U32", "int32": "I32",
@@ -126,7 +127,9 @@ class Checkpoint:
             The saved state. For a saved file or directory, this is a path that is valid until the next save.
         """
         commits.has_asked_for_checkpoint = True
-        newest = max(self._entries(), default=None)
+        entries = list(self._entries())
+        saved = [entry for entry in entries if re.fullmatch(SAVED_NAME, entry[1].name)]
+        newest = max(saved or entries, default=None)  # The script's own files are restored too, in any order.
         if newest is None:
             return default
         path = newest[1]
@@ -178,7 +181,7 @@ class Checkpoint:
     def _entries(self) -> Iterator[tuple[int, Path]]:
         for path in self.folder.iterdir():
             if self._shared:  # Other files belong to the script, and restored files have new ctimes.
-                if re.fullmatch(rf"\d{{12}}({re.escape(SUFFIX)})?", path.name):
+                if re.fullmatch(SAVED_NAME, path.name):
                     yield int(path.stem), path
             elif not path.name.startswith("."):
                 with contextlib.suppress(FileNotFoundError):  # Weir may delete old checkpoints at any time.

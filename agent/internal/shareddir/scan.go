@@ -116,7 +116,11 @@ func (d *Dir) store(ctx context.Context, name string, s stamp, upload command.Up
 		entry.Digest, err = upload.PutList(ctx, d.cfg.Store, d.cfg.Location.Step, file, s.Bytes)
 		return entry, err
 	}
-	ref, err := upload.Put(ctx, d.cfg.Store, d.cfg.Location.Step, io.NewSectionReader(file, 0, s.Bytes))
+	info, err := file.Stat() // The file may have been replaced since the scan.
+	if err != nil {
+		return nil, err
+	}
+	ref, err := upload.Put(ctx, d.cfg.Store, d.cfg.Location.Step, io.NewSectionReader(file, 0, info.Size()))
 	entry.Bytes = ref.Bytes
 	entry.Digest = ref.Digest
 	return entry, err

@@ -7,7 +7,7 @@
 // into checkpoints. The package never deletes a file while the command runs, and accesses the directory only with the
 // command's permissions.
 //
-// Start with Open.
+// Start with Open. Private uses the same format for a directory that is not shared.
 package shareddir
 
 import (
