@@ -212,10 +212,12 @@ type Coordinator struct {
 	serveGRPC    func()         // set by Run; starts the gRPC server at its first call
 
 	guardedBlobs *identity.Store // the store within blobs; nil in tests that pass a plain one
-	// hasNoSuccessor is set while the store hangs, once no other coordinator has taken over.
+	// hasNoSuccessor is set while the store is unusable, once no other coordinator has taken over.
 	hasNoSuccessor  atomic.Bool
 	cachedClusterID atomic.Pointer[string] // see clusterID
 	inTerm          atomic.Bool            // set during runTerm, when the state has all committed entries
+	hasLed          atomic.Bool            // see adoptStore
+	storeEvidence   storeEvidence
 
 	behindArchive atomic.Pointer[logarchive.BehindError] // see resignIfBehind
 
@@ -271,7 +273,7 @@ func New(cfg Config, network Network, storage *Storage, blobs blob.Store, logger
 	c.alarms = alarm.NewSet(c.logger)
 	c.store = fsm.New(c.feed, cfg.Faults)
 	if guarded, ok := blobs.(*identity.Store); ok {
-		guarded.Bind(identity.Owner{ID: c.clusterID, Adopt: c.adoptStore})
+		guarded.Bind(identity.Owner{ID: c.clusterID, Adopt: c.adoptStore, Reject: c.rejectStore, Generation: c.storeEvidence.generation.Load})
 		c.guardedBlobs = guarded
 	}
 	nodeCfg := consensus.Config{
@@ -359,7 +361,7 @@ func (c *Coordinator) run(ctx context.Context) error {
 	group.Go(func() error { defer close(drained); return c.serveHTTP(ctx, mux.HTTP) })
 	group.Go(func() error { c.node.Lead(ctx, c.whileElected); return nil })
 	group.Go(func() error { c.replica.Run(ctx); return nil })
-	group.Go(func() error { c.yieldWhileStoreHangs(ctx); return nil })
+	group.Go(func() error { c.yieldWhileStoreFails(ctx); return nil })
 	group.Go(func() error { return c.node.Run(ctx) })
 	group.Go(func() error { c.runTracker.Run(ctx, c.store); return nil })
 	group.Go(func() error { c.syncRunIndex(ctx); return nil })
@@ -389,7 +391,7 @@ func (c *Coordinator) bootstrap(ctx context.Context, storage *Storage) (create b
 		}
 	}
 	b := restore.Bootstrap{
-		Mode: c.cfg.Bootstrap, ID: c.cfg.ID, Directory: c.cfg.Directory, Peers: c.cfg.Peers, AnyAddress: c.cfg.Development,
+		Mode: c.cfg.Bootstrap, ID: c.cfg.ID, Directory: c.cfg.Directory, Peers: c.cfg.Peers, Development: c.cfg.Development,
 		Node: c.node, Ring: c.ring, Blobs: c.blobs, Dial: c.network.Dial, Logger: c.logger,
 		Announce: func() (withdraw func()) {
 			c.health.SetServingStatus(control.EmptyService(c.cfg.ID), healthv1.HealthCheckResponse_SERVING)

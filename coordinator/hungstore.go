@@ -3,6 +3,7 @@ package coordinator
 import (
 	"context"
 	"errors"
+	"iter"
 	"slices"
 	"sync"
 	"time"
@@ -26,37 +27,42 @@ const (
 	successorInterval = time.Second
 )
 
-// yieldWhileStoreHangs gives the leadership to a coordinator whose store works, whenever this one's hangs (LA13). It runs outside
-// the terms, because a term may be waiting for the store.
-func (c *Coordinator) yieldWhileStoreHangs(ctx context.Context) {
+// yieldWhileStoreFails gives the leadership to a coordinator whose store works, whenever this one's hangs (LA13), or is not the
+// cluster's current store (LA14). It runs outside the terms, because a term may be waiting for the store.
+func (c *Coordinator) yieldWhileStoreFails(ctx context.Context) {
 	for c.guardedBlobs != nil && ctx.Err() == nil {
-		changed, hung := c.guardedBlobs.Hang()
-		if hung == nil {
-			c.hasNoSuccessor.Store(false)
-			select {
-			case <-changed:
-			case <-ctx.Done():
-			}
-			continue
+		c.noteReservation()
+		changed, _ := c.guardedBlobs.Hang()
+		isLeader := c.node.Raft().State() == raft.Leader
+		if isLeader && c.guardedBlobs.Missing() != nil {
+			checkCtx, cancel := context.WithTimeout(ctx, successorTimeout)
+			_ = c.guardedBlobs.Check(checkCtx) // The store may have returned since the last call.
+			cancel()
 		}
-		if c.node.Raft().State() == raft.Leader {
+		fault := c.guardedBlobs.Fault()
+		switch {
+		case fault == nil || !isLeader:
+			c.hasNoSuccessor.Store(false)
+		case c.storeEvidence.dispute.Load() != nil: // compareStores decides.
+			c.hasNoSuccessor.Store(true)
+		default:
 			err := c.node.HandOver(ctx, c.votersWithAStore(ctx))
 			c.hasNoSuccessor.Store(err != nil)
 			if err == nil {
-				c.logger.Error("transferred leadership", "reason", hung)
+				c.logger.Error("transferred leadership", "reason", fault)
 			}
 		}
-		wait.Sleep(ctx, successorInterval)
+		wait.Until(ctx, changed, time.Now().Add(successorInterval))
 	}
 }
 
-// redirectIfYielding returns the status for a call that has ended with err. If a hung store is the cause, it waits until another
-// coordinator leads, where the client repeats the call, or until the search for one has failed.
+// redirectIfYielding returns the status for a call that has ended with err. If an unusable store is the cause, it waits until
+// another coordinator leads, where the client repeats the call, or until the search for one has failed.
 func (c *Coordinator) redirectIfYielding(ctx context.Context, err error) error {
 	if c.guardedBlobs == nil || auth.CallOf(ctx).Term == nil || !control.IsStoreUnavailable(status.Convert(err)) {
 		return err
 	}
-	if _, hung := c.guardedBlobs.Hang(); hung == nil {
+	if c.guardedBlobs.Fault() == nil {
 		return err
 	}
 	for start := time.Now(); !c.hasNoSuccessor.Load() && time.Since(start) < 2*successorTimeout; {
@@ -71,28 +77,56 @@ func (c *Coordinator) redirectIfYielding(ctx context.Context, err error) error {
 }
 
 // votersWithAStore returns the ids of the other voters that can write and read the blob store now.
-func (c *Coordinator) votersWithAStore(ctx context.Context) []string {
-	client, err := c.node.NewClient(c.self.Address)
-	if err != nil {
-		return nil
-	}
-	defer client.Close()
-	ctx, cancel := context.WithTimeout(ctx, successorTimeout)
-	defer cancel()
-	members := c.store.Coordinators()
-	ids := make([]string, len(members))
-	var wg sync.WaitGroup
-	for i, member := range members {
-		if !member.Voter || member.Id == c.cfg.ID {
-			continue
+func (c *Coordinator) votersWithAStore(ctx context.Context) (ids []string) {
+	for id, finding := range c.examineStores(ctx, "") {
+		if finding.GetState() == enroll.OK {
+			ids = append(ids, id)
 		}
-		wg.Go(func() {
-			answer, _ := client.Examine(ctx, member.Address, &weirv1.Examination{Clock: timestamppb.Now()}) // No answer has no findings.
-			if slices.ContainsFunc(answer.GetFindings(), func(f *weirv1.Examined) bool { return f.Check == "store" && f.State == enroll.OK }) {
-				ids[i] = member.Id
-			}
-		})
 	}
-	wg.Wait()
-	return slices.DeleteFunc(ids, func(id string) bool { return id == "" })
+	return ids
+}
+
+// otherVoters returns the voters except this coordinator.
+func (c *Coordinator) otherVoters() []*weirv1.Coordinator {
+	return slices.DeleteFunc(slices.Clone(c.store.Coordinators()), func(m *weirv1.Coordinator) bool { return !m.Voter || m.Id == c.cfg.ID })
+}
+
+// examineStores makes the other voters check their stores, and look for a marker unless it is "". It yields their ids and
+// findings as they respond. The finding is nil without a response.
+func (c *Coordinator) examineStores(ctx context.Context, marker string) iter.Seq2[string, *weirv1.Examined] {
+	type response struct {
+		id      string
+		finding *weirv1.Examined
+	}
+	return func(yield func(string, *weirv1.Examined) bool) {
+		client, err := c.node.NewClient(c.self.Address)
+		if err != nil {
+			return
+		}
+		defer client.Close()
+		var wg sync.WaitGroup
+		defer wg.Wait()
+		ctx, cancel := context.WithTimeout(ctx, successorTimeout)
+		defer cancel()
+		voters := c.otherVoters()
+		responses := make(chan response, len(voters))
+		for _, member := range voters {
+			wg.Go(func() {
+				r := response{id: member.Id}
+				request := &weirv1.Examination{Clock: timestamppb.Now(), StoreMarker: marker}
+				answer, _ := client.Examine(ctx, member.Address, request) // No answer has no findings.
+				for _, f := range answer.GetFindings() {
+					if f.Check == "store" {
+						r.finding = f
+					}
+				}
+				responses <- r
+			})
+		}
+		for range voters {
+			if r := <-responses; !yield(r.id, r.finding) {
+				return
+			}
+		}
+	}
 }

@@ -87,6 +87,8 @@ func (c *Coordinator) runTerm(ctx context.Context) {
 	defer cancel(nil)
 	c.inTerm.Store(true)
 	defer c.inTerm.Store(false)
+	c.hasLed.Store(true)
+	c.noteReservation()
 	l := &leaderState{progress: progress.NewTracker(c.feed.NoteProgress)}
 	deps := leader.Deps{
 		Node: c.node, Alarms: c.alarms, Store: c.store, Keyring: c.ring, Blobs: c.blobs, Archive: c.runs, Progress: l.progress, Logger: c.logger,
@@ -96,6 +98,7 @@ func (c *Coordinator) runTerm(ctx context.Context) {
 	if c.blobs.Store != nil { // nil in some tests
 		deps.LogArchive = logarchive.NewShipper(c.blobs, c.node.ArchiveSource(), c.logger)
 		deps.LogArchive.DeletionTime = deps.Clock.DeletionTime
+		deps.LogArchive.Renews = c.guardedBlobs != nil
 	}
 	l.Term = leader.New(ctx, c.leaderConfig(), deps)
 	l.resign = func() { cancel(consensus.ErrTermEnded); c.setLeading(nil) }
@@ -110,12 +113,17 @@ func (c *Coordinator) runTerm(ctx context.Context) {
 	}
 	loops := c.assemble(l) // Leases start here, so this follows the wait above.
 
-	// Two requests to the store precede the first call: the marker lets the first agent check its blob store, and the log
-	// archive shows whether the state is complete. A slow store delays the term only briefly.
+	// Two requests to the store precede the first call: the marker lets the first agent and the other coordinators check their
+	// blob stores, and the log archive shows whether the state is complete. A slow store delays the term only briefly.
 	var storeWG sync.WaitGroup
 	defer storeWG.Wait()
 	start, markerAttempted, verified := time.Now(), make(chan struct{}), make(chan struct{})
 	storeWG.Go(func() { l.writeMarker(ctx, markerAttempted) })
+	compared := make(chan struct{})
+	storeWG.Go(func() {
+		wait.Until(ctx, markerAttempted, time.Time{})
+		c.compareStores(ctx, l.storeMark.Load(), sync.OnceFunc(func() { close(compared) }))
+	})
 	storeWG.Go(func() {
 		defer close(verified)
 		if shipper := l.LogArchive(); shipper != nil {
@@ -124,6 +132,7 @@ func (c *Coordinator) runTerm(ctx context.Context) {
 	})
 	wait.Until(ctx, markerAttempted, start.Add(timescale.Of(markerTimeout)))
 	wait.Until(ctx, verified, start.Add(timescale.Of(verifyTimeout)))
+	wait.Until(ctx, compared, start.Add(timescale.Of(verifyTimeout)))
 	if ctx.Err() != nil {
 		return
 	}

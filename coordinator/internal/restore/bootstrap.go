@@ -38,13 +38,13 @@ const (
 type Bootstrap struct {
 	Mode, ID, Directory string
 	Peers               []consensus.Peer
-	// AnyAddress lets ModeAuto restore a cluster whose coordinators had other addresses.
-	AnyAddress bool
-	Node       *consensus.Node
-	Ring       *keyring.Ring
-	Blobs      blob.Store
-	Dial       func(ctx context.Context, address string) (net.Conn, error)
-	Logger     *slog.Logger
+	// Development lets ModeAuto restore a cluster whose coordinators had other addresses, and create one in a used store.
+	Development bool
+	Node        *consensus.Node
+	Ring        *keyring.Ring
+	Blobs       blob.Store
+	Dial        func(ctx context.Context, address string) (net.Conn, error)
+	Logger      *slog.Logger
 	// Announce makes the coordinator serve control.EmptyService until withdraw is called.
 	Announce func() (withdraw func())
 
@@ -59,12 +59,16 @@ func (b *Bootstrap) Run(ctx context.Context, storage *consensus.Storage) (create
 	if b.Mode == ModeNew {
 		return true, nil
 	}
-	archived, err := b.hasArchive(ctx)
+	archived, isUsed, err := b.hasArchive(ctx)
 	switch {
 	case err != nil:
 		return false, err
 	case !archived && b.Mode == ModeRestore:
 		return false, errors.New("--bootstrap=restore: the blob store has no log archive that the cluster secret decrypts; check --storage and WEIR_TOKEN")
+	case !archived && isUsed && !b.Development: // 'weir dev' has no --bootstrap.
+		return false, errors.New("--storage: the store has the log archive of a cluster with another secret, whose files a new cluster would delete; " +
+			"give each cluster its own store. To restore that cluster, pass its secret in WEIR_TOKEN and an empty --dir; " +
+			"if it is abandoned, add --bootstrap=new")
 	case !archived:
 		return true, nil
 	case len(b.Peers) == 1 && b.Mode == ModeAuto: // No peer can confirm the loss, and a wrong --dir is as likely.
@@ -105,8 +109,9 @@ func (b *Bootstrap) refusal(advice string) error {
 		b.Directory, advice)
 }
 
-// hasArchive reports whether a secret of the coordinator decrypts an archive. It waits until the store responds.
-func (b *Bootstrap) hasArchive(ctx context.Context) (bool, error) {
+// hasArchive reports whether a secret of the coordinator decrypts an archive, and whether the store has any. It waits
+// until the store responds.
+func (b *Bootstrap) hasArchive(ctx context.Context) (archived, isUsed bool, err error) {
 	for ctx.Err() == nil {
 		listCtx, cancel := context.WithTimeout(ctx, listTimeout)
 		listing, err := logarchive.List(listCtx, b.Blobs)
@@ -117,12 +122,12 @@ func (b *Bootstrap) hasArchive(ctx context.Context) (bool, error) {
 		}
 		for _, secret := range b.Ring.Known() {
 			if key, err := logarchive.NewKey(secret); err != nil || listing.HasSnapshot(key.Name()) {
-				return err == nil, err
+				return err == nil, true, err
 			}
 		}
-		return false, nil
+		return false, listing.HasAnySnapshot(), nil
 	}
-	return false, context.Cause(ctx)
+	return false, false, context.Cause(ctx)
 }
 
 // restoreBlocker returns the reason why a restore is not safe, or "" if all peers confirm that they have no log.
@@ -150,7 +155,9 @@ func (b *Bootstrap) restoreBlocker(ctx context.Context) (string, error) {
 // checkMembers returns an error if the archived cluster had a coordinator that was not asked, and may still be running.
 func (b *Bootstrap) checkMembers(members []*weirv1.Coordinator) error {
 	for _, member := range members {
-		asked := slices.ContainsFunc(b.Peers, func(p consensus.Peer) bool { return p.ID == member.Id && (b.AnyAddress || p.Address == member.Address) })
+		asked := slices.ContainsFunc(b.Peers, func(p consensus.Peer) bool {
+			return p.ID == member.Id && (b.Development || p.Address == member.Address)
+		})
 		if !asked && b.Mode == ModeAuto {
 			return b.refusal(fmt.Sprintf("its coordinator %s at %s is not in --peers and may still be running", member.Id, member.Address))
 		}

@@ -108,6 +108,9 @@ const otherKeys = "its keys for the blob store differ from the leader's; before 
 var ErrOtherStore = errors.New("its blob store lacks what the leader has just written, so one of them uses an outdated copy; " +
 	"restart that one with the current --storage")
 
+// IsOtherStore reports whether a finding of Diagnose is ErrOtherStore. Findings have no codes, so this message must not change.
+func IsOtherStore(finding *weirv1.Examined) bool { return finding.GetText() == ErrOtherStore.Error() }
+
 // CheckKeyPrefix starts the keys of the temporary objects of diagnostics.
 const CheckKeyPrefix = "cluster/checks/"
 

@@ -8,6 +8,7 @@
 //	raft/log/TIMELINE/KEY/snapshot-INDEX-ID    written last: it makes its parts a snapshot
 //	raft/numbers/TIMELINE.RUNS.VERSIONS        empty: run and version numbers up to these are reserved
 //	raft/ended/TIMELINE.INDEX.SUCCESSOR        empty: a restore or an admin has ended the timeline at INDEX
+//	raft/adopted/TIMELINE.RUNS.VERSIONS        empty: an admin has accepted the store, which had this reservation
 //
 // A Timeline is one history of one cluster; every restore starts another. KEY names the cluster secret that encrypts
 // the objects. Reservations are not encrypted, because a restore without the secret must respect them too.
@@ -207,6 +208,11 @@ func (l *Listing) filter(stream Stream, kind string) (found []object) {
 // HasSnapshot reports whether any cluster has a snapshot that is encrypted with this key.
 func (l *Listing) HasSnapshot(keyName string) bool {
 	return slices.ContainsFunc(l.objects, func(o object) bool { return o.kind == kindSnapshot && o.stream.KeyName == keyName })
+}
+
+// HasAnySnapshot reports whether any cluster can be restored from the archive.
+func (l *Listing) HasAnySnapshot() bool {
+	return slices.ContainsFunc(l.objects, func(o object) bool { return o.kind == kindSnapshot })
 }
 
 // HasCluster reports whether a cluster has written to the archive.

@@ -69,6 +69,9 @@ type Source interface {
 type Shipper struct {
 	// DeletionTime returns the time by which earlier timelines expire. It may be set before Run. Default: the wall clock.
 	DeletionTime func(context.Context) (time.Time, error)
+	// Renews makes the shipper raise the reservation at its start, and at each listing after new runs. That shows later that
+	// earlier copies of the store are outdated (LA14). It may be set before Run.
+	Renews bool
 
 	store  blob.Store
 	source Source
@@ -83,6 +86,7 @@ type Shipper struct {
 	extent      extent
 	listedAt    time.Time // zero if the store must be listed again
 	snapshotted bool      // in this term
+	reserved    bool      // in this term
 	background  chan struct{}
 
 	mu                 sync.Mutex // guards the fields below
@@ -231,20 +235,32 @@ func (s *Shipper) reconcile(ctx context.Context) (Head, error) {
 // reserve makes sure that the store records the numbers that the state may assign. The store is written first.
 func (s *Shipper) reserve(ctx context.Context, head Head, listing *Listing) error {
 	r := Reservation{head.stream().Timeline, head.Archive.RunLimit, head.Archive.VersionLimit}
-	if !head.NeedsNumbers {
+	isDue := s.Renews && (!s.reserved || head.LastRun+state.RunBlock > r.Runs)
+	if !head.NeedsNumbers && !isDue {
 		if slices.Contains(listing.reservations, r) {
 			return nil
 		}
 		return r.Write(ctx, s.store)
 	}
-	floor, _ := listing.Reserved(r.Timeline)
-	if head.LastRun == 0 && floor == 0 { // A new cluster may reuse the store of an older cluster that made no reservations.
-		if err := TrainedRuns(ctx, s.store, func(number uint64) { floor = max(floor, number) }); err != nil {
-			return err
+	committed := r
+	var floor uint64
+	if head.NeedsNumbers {
+		floor, _ = listing.Reserved(r.Timeline)
+		if head.LastRun == 0 && floor == 0 { // A new cluster may reuse the store of an older cluster that made no reservations.
+			if err := TrainedRuns(ctx, s.store, func(number uint64) { floor = max(floor, number) }); err != nil {
+				return err
+			}
 		}
+		r.Runs = max(r.Runs, max(head.LastRun, floor)+state.RunBlock)
+		r.Versions = max(r.Versions, head.Archive.HighestVersion+state.VersionBlock)
 	}
-	r.Runs = max(r.Runs, max(head.LastRun, floor)+state.RunBlock)
-	r.Versions = max(r.Versions, head.Archive.HighestVersion+state.VersionBlock)
+	if s.reserved {
+		r.Runs = max(r.Runs, head.LastRun+state.RunBlock)
+	}
+	// A reservation that was written but not committed may be in a copy of the store too.
+	for s.Renews && (r == committed || slices.Contains(listing.reservations, r)) {
+		r.Versions++
+	}
 	if err := r.Write(ctx, s.store); err != nil {
 		return err
 	}
@@ -252,6 +268,7 @@ func (s *Shipper) reserve(ctx context.Context, head Head, listing *Listing) erro
 	if err := s.source.Reserve(ctx, entry); err != nil {
 		return err
 	}
+	s.reserved = true
 	for _, old := range listing.reservations {
 		if old.Timeline == r.Timeline && old != r && old.Runs <= r.Runs && old.Versions <= r.Versions {
 			_ = s.store.Delete(ctx, old.key()) // A leftover is harmless, and the next reservation retries.

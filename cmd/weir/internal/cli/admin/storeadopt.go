@@ -6,8 +6,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/weir-ml/weir/cmd/weir/internal/bootstrap"
+	"github.com/weir-ml/weir/coordinator"
 	"github.com/weir-ml/weir/internal/blob/bucket"
-	"github.com/weir-ml/weir/internal/blob/identity"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/text/lazyregexp"
 )
@@ -22,9 +22,9 @@ func newStoreAdoptCommand() *cobra.Command {
 		Long: `Give a blob store the identity of a cluster, which then uses it without a restart. The error
 "URL is not the store of cluster ID" has both values.
 
-Use this command only if the cluster's store is permanently lost or incomplete; missing data
-stays missing. If the store is not mounted, mount it instead. A complete copy of a store
-already has the identity.
+Use this command only if the cluster's store is permanently lost, and this one is empty,
+incomplete or an outdated copy; missing data stays missing. If the store is not mounted, mount
+it instead. A complete and current copy of a store needs no adoption.
 
 The command writes to the store directly. Run it as the coordinators' user, or with the
 bucket's credentials in the environment.`,
@@ -48,7 +48,7 @@ func adoptStore(cmd *cobra.Command, url, cluster string) error {
 		return err
 	}
 	defer store.Close()
-	if err := identity.Mark(cmd.Context(), store, cluster); err != nil {
+	if err := coordinator.AdoptStore(cmd.Context(), store, cluster); err != nil {
 		return err
 	}
 	_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s is now the store of cluster %s\n", url, cluster)

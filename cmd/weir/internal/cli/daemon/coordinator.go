@@ -50,10 +50,10 @@ coordinators the same --peers. To add a coordinator to a static cluster, set --p
 its own entry, and --join to the addresses of the existing coordinators. No join token
 is needed.
 
-Coordinators without a Raft log do not create a cluster if their secret decrypts a log
-archive in the blob store. Those of a static cluster rejoin it, or restore the archive
-once all of them have started with empty data directories. A single coordinator exits
-unless you pass --bootstrap.`,
+Coordinators without a Raft log do not create a cluster if the blob store has a log
+archive. If their secret decrypts it, those of a static cluster rejoin that cluster, or
+restore the archive once all of them have started with empty data directories. Any other
+coordinator exits unless you pass --bootstrap.`,
 		Example: `  # Create a cluster
   weir coordinator --host 10.0.0.1 --storage s3://models --dir /var/lib/weir
 
