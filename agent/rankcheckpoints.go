@@ -37,7 +37,8 @@ func (u *checkpointUploader) numberedPaths(number uint32, ignored map[string]str
 	found, numPaths := make(map[string]string), 0
 	_ = u.user.Do(func() error { // An unreadable path is no evidence.
 		return filepath.WalkDir(u.dir, func(file string, _ fs.DirEntry, _ error) error {
-			if numPaths++; numPaths > maxRankPaths {
+			numPaths++
+			if numPaths > maxRankPaths {
 				return fs.SkipAll
 			}
 			name := strings.TrimPrefix(file[len(u.dir):], "/")
