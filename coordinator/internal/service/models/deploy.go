@@ -59,8 +59,8 @@ func checkSharing(m *state.Machine, callerTeam string, config workflow.DeployCon
 	}
 	name := cmp.Or(config.Name, config.Model.Name)
 	if team := m.UnsharedTeam(name, callerTeam, config.Model.Name); team != "" {
-		return fmt.Errorf("deployment %s would serve team %s, with which the model %s is not shared; share the model, or deploy it for its own team with --team",
-			name, team, config.Model.Name)
+		return fmt.Errorf("deployment %s would serve team %s, with which the model %s is not shared; "+
+			"share the model, or deploy it for its own team with --team", name, team, config.Model.Name)
 	}
 	return nil
 }
