@@ -288,6 +288,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	if a.dispatcher != nil {
 		return a.runEngine(ctx)
 	}
+	if err := workdir.CheckDisposable(a.cfg.Directory); err != nil {
+		return err
+	}
 	var directory string
 	var remove func()
 	err := a.awaitDisk(ctx, func() (err error) {
