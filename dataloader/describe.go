@@ -301,6 +301,9 @@ func split(ctx context.Context, open Opener, d Description, numericLabels bool) 
 	if err := s.findNested(ctx, open, all, format); err != nil {
 		return Parts{}, err
 	}
+	if err := s.findUnits(ctx, open, all[:len(files)], all[len(files):]); err != nil {
+		return Parts{}, err
+	}
 	s.reportSpellings()
 	s.reportAmbiguousNA()
 	s.reportOutliers()

@@ -2,6 +2,8 @@ package dataloader
 
 import (
 	"cmp"
+	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -9,6 +11,8 @@ import (
 	"github.com/weir-ml/weir/dataloader/internal/datatype"
 	"github.com/weir-ml/weir/dataloader/internal/format/parquet"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
+	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/model"
 )
 
 // durationsOf returns the types of the columns that have durations, which Parquet stores as plain integers.
@@ -68,4 +72,62 @@ func describeUnits(units []int) string {
 		symbols[i] = datatype.Unit(decimals)
 	}
 	return strings.Join(slices.Compact(symbols), " and ")
+}
+
+// durationUnits returns the unit of each of the columns that has durations. Preparing a table has made it the same in all files.
+func (s Source) durationUnits(ctx context.Context, open Opener, columns []string) (map[string]string, error) {
+	if len(s.Files) == 0 {
+		return nil, nil
+	}
+	if format, _ := s.Files[0].format(); format != formatParquet { // The file's reader reports the error.
+		return nil, nil
+	}
+	f := s.Files[0]
+	in, err := openInput(ctx, open, f, s.rules())
+	if err != nil {
+		return nil, err
+	}
+	defer in.close()
+	r, err := in.newReader()
+	if r == nil {
+		return nil, err
+	}
+	var units map[string]string
+	for name, t := range durationsOf(r) {
+		if !slices.Contains(columns, name) {
+			continue
+		}
+		if units == nil {
+			units = make(map[string]string)
+		}
+		units[name] = datatype.Unit(max(t.DurationUnits()[0], f.options().DurationUnits[name]))
+	}
+	return units, nil
+}
+
+// RequireUnits returns an error if one of the columns has durations in another unit than trained; see model.Schema.Durations.
+func (s Source) RequireUnits(ctx context.Context, open Opener, columns []string, trained map[string]string) error {
+	if len(trained) == 0 {
+		return nil
+	}
+	units, err := s.durationUnits(ctx, open, columns)
+	if err != nil {
+		return err
+	}
+	return model.CheckUnits(trained, units)
+}
+
+// findUnits sets s.durations, and checks that separate test files have the same units.
+func (s *splitter) findUnits(ctx context.Context, open Opener, files, testFiles []File) (err error) {
+	if !s.Edition.Has(edition.RecordedUnits) {
+		return nil
+	}
+	columns := slices.Concat(s.features, model.Columns(s.categories), s.Labels, []string{s.Label})
+	if s.durations, err = (Source{Files: files, Edition: s.Edition}).durationUnits(ctx, open, columns); err != nil {
+		return err
+	}
+	if err := (Source{Files: testFiles, Edition: s.Edition}).RequireUnits(ctx, open, columns, s.durations); err != nil {
+		return fmt.Errorf("test: %w", err)
+	}
+	return nil
 }

@@ -108,6 +108,10 @@ func (in *input) openSheet(p payload) (tabular.Reader, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", p.name, err)
 	}
+	if in.sample != nil && sheet.Alike != nil && !in.sample.SkipsSheets {
+		return nil, fmt.Errorf("%s: the sheets %q have the same header as %q, but only one sheet is read, so the table would lack their records; "+
+			"save each sheet as a file in one directory, or select one with read: {sheet: NAME}", p.name, sheet.Alike, sheet.Name)
+	}
 	if in.sample != nil && sheet.Others != nil {
 		in.sample.log.add("%s: only the sheet %q is read, not %q; to read another sheet, set read: {sheet: NAME}", p.name, sheet.Name, sheet.Others)
 	}

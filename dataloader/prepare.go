@@ -32,6 +32,8 @@ type Preparation struct {
 	Inputs  []string
 	// KeepsTotals reads a row of totals as a record, as before edition.CheckedLines.
 	KeepsTotals bool
+	// SkipsSheets reads a workbook's first sheet even if others have the same header, as before edition.CompleteTables.
+	SkipsSheets bool
 }
 
 // Prepare samples the start of each file and returns the files, in reading order, with the options that they need: title

@@ -50,6 +50,7 @@ type splitter struct {
 	file      *tabular.Layout             // layout of the current file
 	spellings map[string]*model.Spellings // by categorical column
 
+	durations      map[string]string // see findUnits
 	elapsed        []elapsedColumn
 	baselineSample baselineSample
 
@@ -311,6 +312,7 @@ func (s *splitter) schema() model.Schema {
 	schema := model.Schema{
 		Edition: s.Edition, Zone: s.Zone, Instants: s.instants(), Label: s.Label, Threshold: s.Threshold, Categories: s.Categories, Raw: s.raw,
 		MissingValues: s.MissingValues, Quantities: s.numericOrTimeColumns(), Vocabulary: s.vocabulary(), Weight: s.Weight, Group: s.Group,
+		Durations: s.durations,
 	}
 	if s.Normalize == normalizeTogether {
 		s.poolMoments()

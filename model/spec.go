@@ -195,8 +195,10 @@ type Schema struct {
 	Zone string `json:"zone,omitempty"`
 	// Instants lists the time columns whose training values had offsets from UTC, if there is no Zone. The model has learned
 	// their hours in UTC, and nothing states the zone of a local time, so a local time is an error.
-	Instants []string  `json:"instants,omitempty"`
-	Features []Feature `json:"features"`
+	Instants []string `json:"instants,omitempty"`
+	// Durations has the unit, such as ms, of each input and label that was a duration in training. The model reads it as an integer.
+	Durations map[string]string `json:"durations,omitempty"`
+	Features  []Feature         `json:"features"`
 	// Threshold binarizes a numeric label; see ThresholdClasses.
 	Threshold *float32 `json:"threshold,omitempty"`
 	// Categories are the categorical features, in the syntax of ParseCategory.

@@ -61,6 +61,9 @@ func (s Schema) join(earlier Schema, isProgram bool) (next Schema, notes []strin
 	if err := s.checkCompatible(earlier); err != nil {
 		return s, nil, err
 	}
+	if err := CheckUnits(earlier.Durations, s.Durations); err != nil {
+		return s, nil, fmt.Errorf("from: %w", err)
+	}
 	next = s
 	note := func(format string, args ...any) { notes = append(notes, fmt.Sprintf(format, args...)) }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"path"
 	"slices"
 	"strings"
@@ -73,7 +74,7 @@ func (l *lister) addDirectory(ctx context.Context, root string, tree directory.T
 			l.Warnings = append(l.Warnings, unappliedLog(root, format))
 		}
 	case format == nil && l.which == streamFiles:
-		names, err = directory.Every(tree, streamRank, ".")
+		names, err = committedSoFar(root, tree, func(name string) (io.ReadCloser, error) { return l.open(ctx, pathOf(name)) })
 	case format == nil:
 		names, err = l.walk(ctx, root, tree, pathOf)
 	case *format == directory.Delta:
@@ -227,10 +228,7 @@ func (l *lister) possibleFormats(isExplicit bool) (formats []directory.Format) {
 	if strings.HasSuffix(name, ".parquet") {
 		formats = append(formats, directory.Formats...)
 	}
-	if l.which == streamFiles { // A stream lists often, and has no use for warnings.
-		return formats
-	}
-	if strings.HasPrefix(name, "part-") {
+	if isSparkFile(name) {
 		formats = append(formats, directory.SparkSink)
 	}
 	if isExplicit && strings.Contains(name, "-tid-") { // A directory has its own markers, which are applied.

@@ -3,6 +3,10 @@ package source
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io"
+	"path"
+	"slices"
 	"strings"
 	"time"
 
@@ -33,6 +37,22 @@ func streamRank(name string) directory.Rank {
 	return max(rank(name), rank(name+".txt"))
 }
 
+// isSparkFile reports whether a file is named like the data files of Spark and Databricks.
+func isSparkFile(name string) bool { return strings.HasPrefix(path.Base(name), "part-") }
+
+// committedSoFar returns the files of a followed directory, without those that their writer has not committed.
+func committedSoFar(root string, tree directory.Tree, open func(name string) (io.ReadCloser, error)) ([]string, error) {
+	names, err := directory.Every(tree, streamRank, ".")
+	if err != nil || !slices.ContainsFunc(names, isSparkFile) { // A stream lists often, and looking for logs lists again.
+		return names, err
+	}
+	commits, err := directory.ApplyCommits(tree, open, names)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", root, err)
+	}
+	return commits.Files, nil
+}
+
 // refusal is an error that waiting does not resolve.
 type refusal struct{ error }
 
@@ -42,7 +62,7 @@ func (r refusal) Unwrap() error { return r.error }
 func IsRefusal(err error) bool { return errors.Is(err, errPrivate) || errors.As(err, new(refusal)) }
 
 // FindSoFar is like Find, but for a name that gains files over time. A directory contributes its visible files at every
-// depth, and may have no files yet.
+// depth, and may have no files yet. A file of Spark or Databricks appears once it is committed.
 func (f *Files) FindSoFar(ctx context.Context, name string) ([]string, error) {
 	listing, err := f.list(ctx, name, streamFiles)
 	if errors.Is(err, errNoData) {
@@ -51,8 +71,8 @@ func (f *Files) FindSoFar(ctx context.Context, name string) ([]string, error) {
 	if err == nil && len(listing.Paths) > 0 && listing.Unsupported != nil {
 		err = refusal{listing.Unsupported}
 	}
-	for _, path := range listing.Paths {
-		if dir, ok := parent(path); ok && lastSegment(dir) == directory.Delta.Dir {
+	for _, file := range listing.Paths {
+		if dir, ok := parent(file); ok && lastSegment(dir) == directory.Delta.Dir {
 			err := errors.New(name + ": a Delta Lake table cannot be followed, because it rewrites its files; write new records to a plain directory")
 			return nil, refusal{err}
 		}

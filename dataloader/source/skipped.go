@@ -163,7 +163,9 @@ func (l *lister) reportAmbiguous(name string, paths []string) {
 // applyEnclosingLog removes from Paths the files that the log of the table at root has removed or not committed. log has the
 // files of format.Dir. It reports false, and changes nothing, if the user has named one file or the log cannot be applied.
 func (l *lister) applyEnclosingLog(ctx context.Context, name, root string, format directory.Format, log []string) bool {
-	if l.which == topFiles || l.which == streamFiles || slices.Equal(segments(name), segments(l.Paths[0])) {
+	isStream := l.which == streamFiles
+	selectsFiles := format == directory.SparkSink || format == directory.Databricks
+	if l.which == topFiles || (isStream && !selectsFiles) || slices.Equal(segments(name), segments(l.Paths[0])) {
 		return false
 	}
 	var names []string
@@ -180,6 +182,10 @@ func (l *lister) applyEnclosingLog(ctx context.Context, name, root string, forma
 		all = append(all, path.Join(format.Dir, file))
 	}
 	isCurrent, ok := l.currentFiles(ctx, root, format, directory.NewPaths(slices.Compact(slices.Sorted(slices.Values(all)))), names)
+	if !ok && isStream { // It would train on uncommitted files, and has no warnings.
+		l.Unsupported = fmt.Errorf("%s: the %s log cannot be read, so the committed files are unknown; restore the log", root, format.Name)
+		return true
+	}
 	if !ok {
 		return false
 	}
@@ -192,6 +198,8 @@ func (l *lister) applyEnclosingLog(ctx context.Context, name, root string, forma
 		}
 	}
 	switch {
+	case isStream:
+		l.Paths = current
 	case len(current) == 0:
 		l.failf("%s: the %s log has removed or not committed all selected files (%s); select files of the current version",
 			root, format.Name, abbreviate(excluded))

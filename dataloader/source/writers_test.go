@@ -3,6 +3,7 @@ package source_test
 import (
 	_ "embed"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -11,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/parquet-go/parquet-go"
+	"github.com/xuri/excelize/v2"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
@@ -198,5 +200,65 @@ func TestEditionFiveKeepsItsTables(t *testing.T) {
 		if got, err := readAs(t, 5, source.New(nil, nil), writeTree(t, files), dataloader.ReadOptions{}); err != nil || got.String() != want {
 			t.Errorf("got %q, error %v, want %q", got, err, want)
 		}
+	}
+}
+
+func TestStreamsListOnlyCommittedFiles(t *testing.T) {
+	batch := sinkBatch("add", "k=a/part-0.json")
+	sink := tree{"_spark_metadata/0": batch, "k=a/part-0.json": "{}", "k=a/part-1.json": "{}", "k=b/part-2.json": "{}"}
+	databricks := tree{
+		"_committed_1": `{"added":["part-0-tid-1-a.json"]}`, "part-0-tid-1-a.json": "{}", "_started_2": "", "part-0-tid-2-b.json": "{}",
+	}
+	damaged := tree{"_spark_metadata/1": batch, "k=a/part-0.json": "{}"}
+	for _, c := range []struct {
+		files             tree
+		name, want, error string
+	}{
+		{files: sink, want: "part-0.json"},
+		{files: sink, name: "k=a", want: "part-0.json"},
+		{files: sink, name: "k=b"},
+		{files: sink, name: "*/*.json", want: "part-0.json"},
+		{files: databricks, want: "part-0-tid-1-a.json"},
+		{files: databricks, name: "*.json", want: "part-0-tid-1-a.json"},
+		{files: tree{"part-0.json": "{}"}, want: "part-0.json"},
+		{files: damaged, error: "batch 0 is missing"},
+		{files: damaged, name: "k=a", error: "log cannot be read"},
+	} {
+		paths, err := source.New(nil, nil).FindSoFar(t.Context(), filepath.Join(writeTree(t, c.files), c.name))
+		if c.error != "" {
+			wantError(t, err, c.error)
+			continue
+		}
+		for i, path := range paths {
+			paths[i] = filepath.Base(path)
+		}
+		if got := strings.Join(paths, " "); err != nil || got != c.want {
+			t.Errorf("%q: got %q, error %v; want %q", c.name, got, err, c.want)
+		}
+	}
+}
+
+func TestSheetsWithTheSameHeaderAreRejected(t *testing.T) {
+	book := func(secondHeader ...any) string {
+		file := excelize.NewFile()
+		_, err := file.NewSheet("February")
+		err = errors.Join(err, file.SetSheetRow("Sheet1", "A1", &[]any{"x", "y"}), file.SetSheetRow("Sheet1", "A2", &[]any{1, 2}),
+			file.SetCellStr("February", "A1", "A title"), file.SetSheetRow("February", "A3", &secondHeader),
+			file.SetSheetRow("February", "A4", &[]any{3, 4}))
+		var content strings.Builder
+		if err := errors.Join(err, file.Write(&content)); err != nil {
+			t.Fatal(err)
+		}
+		return content.String()
+	}
+	for _, c := range []tableCase{
+		{title: "same header", files: tree{"a.xlsx": book("y", "x")}, error: `the sheets ["February"] have the same header`},
+		{title: "named sheet", files: tree{"a.xlsx": book("x", "y")}, options: dataloader.ReadOptions{Sheet: "Sheet1"}, want: "x|y\n1|2"},
+		{title: "other header", files: tree{"a.xlsx": book("x", "z")}, want: "x|y\n1|2", note: "only the sheet"},
+	} {
+		t.Run(c.title, c.check)
+	}
+	if _, err := readAs(t, edition.CompleteTables-1, source.New(nil, nil), writeTree(t, tree{"a.xlsx": book("x", "y")}), dataloader.ReadOptions{}); err != nil {
+		t.Errorf("in an earlier edition: %v", err)
 	}
 }

@@ -32,6 +32,8 @@ type Sheet struct {
 	// Name is the sheet's name. Others are the other visible sheets that have content.
 	Name   string
 	Others []string
+	// Alike are those of Others that have the same header, and so probably more records of the table.
+	Alike []string
 	// Hidden are the sheets that Excel does not show. Like Others, it is nil if the sheet was selected by name.
 	Hidden []string
 
@@ -60,13 +62,18 @@ func Open(in io.ReaderAt, size int64, name string, e edition.Edition) (*Sheet, e
 			s.Hidden = append(s.Hidden, sheet.Name)
 		}
 	}
+	var header []string
 	for _, candidate := range candidates {
-		first, end, err := s.columnRange(book, candidate)
-		if err == nil && end > 0 && s.rows == nil {
-			s.Name, s.firstColumn, s.endColumn = candidate.Name, first, end
+		found, err := s.sample(book, candidate)
+		if err == nil && found.end > 0 && s.rows == nil {
+			s.Name, s.firstColumn, s.endColumn = candidate.Name, found.first, found.end
+			header = found.header
 			s.rows, err = book.rows(candidate)
-		} else if end > 0 {
+		} else if found.end > 0 {
 			s.Others = append(s.Others, candidate.Name)
+			if slices.Equal(found.header, header) {
+				s.Alike = append(s.Alike, candidate.Name)
+			}
 		}
 		if err != nil {
 			return nil, fmt.Errorf("sheet %q: %w", candidate.Name, err)
@@ -79,26 +86,37 @@ func Open(in io.ReaderAt, size int64, name string, e edition.Edition) (*Sheet, e
 	return s, nil
 }
 
-// columnRange returns the range of columns that the first non-empty rows use.
-func (s *Sheet) columnRange(book *workbook, sheet sheetEntry) (first, end int, err error) {
+// outline describes the first non-empty rows of a sheet.
+type outline struct {
+	first, end int // the range of columns that they use
+	// header has the sorted values of the first row with the most values. A title above it has fewer.
+	header []string
+}
+
+func (s *Sheet) sample(book *workbook, sheet sheetEntry) (outline, error) {
 	rows, err := book.rows(sheet)
 	if err != nil {
-		return 0, 0, err
+		return outline{}, err
 	}
-	first = math.MaxInt
+	o := outline{first: math.MaxInt}
 	for seen := 0; seen < sampledRows && !rows.done; {
 		cells, err := rows.next()
 		if err == nil {
 			err = s.count(cells)
 		}
 		if err != nil {
-			return 0, 0, err
+			return outline{}, err
 		}
 		if i := slices.IndexFunc(cells, isFilled); i >= 0 {
-			first, end, seen = min(first, i), max(end, len(cells)), seen+1
+			o.first, o.end, seen = min(o.first, i), max(o.end, len(cells)), seen+1
+		}
+		values := slices.DeleteFunc(slices.Clone(cells), func(cell string) bool { return !isFilled(cell) })
+		if len(values) > len(o.header) {
+			slices.Sort(values)
+			o.header = values
 		}
 	}
-	return first, end, nil
+	return o, nil
 }
 
 func isFilled(cell string) bool { return cell != "" }

@@ -9,6 +9,7 @@ import (
 // Native returns the Model for a model that Weir trained.
 func Native(p *model.Predictor) Model {
 	info := Info{Label: p.Bundle.Schema.Label, Labels: p.Bundle.Schema.Tasks.Names(), Decision: p.Bundle.Decision, Digest: p.Bundle.Digest, Cost: costOf(p)}
+	info.Durations = p.Bundle.Schema.Durations
 	if !p.Bundle.Schema.IsNumber() {
 		info.Classes = p.Bundle.Schema.Classes
 	}

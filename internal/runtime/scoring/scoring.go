@@ -35,6 +35,8 @@ type Info struct {
 	UnlistedClasses bool
 	// HasClassIDs reports that the model's file gives each class its position as an ID, which a label may hold instead of the name.
 	HasClassIDs bool
+	// Durations is model.Schema.Durations. It is nil for an imported model.
+	Durations map[string]string
 	// TakesFiles reports whether an input is the content of a file.
 	TakesFiles bool
 	// JSON names the Verbatim inputs that must be read as JSON text; see dataloader.Source.JSON.

@@ -149,7 +149,8 @@ def _upload_inputs(
         with warnings.catch_warnings():
             if needed.get("whole") and path.is_dir():  # No file is skipped. A step that reads the table adds its own notes.
                 warnings.simplefilter("ignore")
-            files += [_describe(found) for found in _find_required(Path(values[needed["input"]]))]
+            required = _find_required(Path(values[needed["input"]]), is_table=not needed.get("whole"))
+            files += [_describe(found) for found in required]
     _upload(cluster, [file for file in files if not file.get("stored")])
     return files
 
@@ -334,11 +335,11 @@ def find(path: Path, files_of: Callable[[Path], list[Path]] = directories.files_
     return []
 
 
-def _find_required(path: Path) -> list[Path]:
+def _find_required(path: Path, is_table: bool = True) -> list[Path]:
     if not (found := private.check_data(path, find(path, directories.all_files))):
         raise FileNotFoundError(f"{path}: no such file")
     _check_list_size(path, found)
-    directories.check_enclosing(found)
+    directories.check_enclosing(found, is_selection=is_table and not path.is_file())
     return directories.without_uncommitted(path, found)
 
 

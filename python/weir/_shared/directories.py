@@ -183,18 +183,29 @@ def _apply_enclosing_log(directory: Path, path: Path, files: list[Path]) -> list
         return files
     names = _abbreviate([file.relative_to(directory).as_posix() for file in sorted(excluded)])
     if len(excluded) == len(files):
-        raise NoTable(f"{directory}: the log has removed or not committed all selected files ({names}); select files of the current version")
+        raise NoTable(
+            f"{directory}: the log has removed or not committed all selected files ({names}); select files of the current version"
+        )
     if excluded:
         warnings.warn(f"{directory}: skipped {names}, which the writer has not committed or has removed", stacklevel=3)
     return [file for file in files if file.absolute() not in excluded]
 
 
-def check_enclosing(files: list[Path]) -> None:
-    """Warn if Parquet files belong to a table whose log is not among them."""
+def check_enclosing(files: list[Path], is_selection: bool) -> None:
+    """Warn if Parquet files belong to a table whose log is not among them.
+
+    `is_selection` is set for a glob or a directory that a step reads as a table. That is refused in a Delta Lake table.
+    """
     if not files or any(file.suffix != ".parquet" for file in files):
         return
     for directory in files[0].absolute().parents:
-        if name := table_format(directory):
+        name = table_format(directory)
+        if name == "Delta Lake" and is_selection:
+            raise NoTable(
+                f"{directory}: Python cannot apply the log of this Delta Lake table to a glob or a partition, so deleted records could be "
+                "read; pass the whole table and filter it in a transform step, or submit the run with the weir command"
+            )
+        if name:
             warnings.warn(
                 f"{directory}: files of this {name} table are read without its transaction log and may include deleted records",
                 stacklevel=2,

@@ -59,6 +59,9 @@ func runPredict(ctx context.Context, step Step, config workflow.PredictConfig) (
 	if err != nil {
 		return nil, DataError(err)
 	}
+	if err := p.source.RequireUnits(ctx, p.open, p.info.Columns(), p.info.Durations); err != nil {
+		return nil, DataError(err)
+	}
 	source, files := p.source, p.source.Files
 	p.omitsInvalid = edition.Edition(step.Spec.GetEdition()).Has(edition.MissingPredictions)
 	fields, err := p.plan(ctx, step, config.To)
@@ -384,11 +387,11 @@ func (p *predictPipeline) readRecords(ctx context.Context, skip int, send func(*
 	return flush()
 }
 
-// warnOfDurations adds a warning with the unit of each input that is a duration, because a model does not record which
-// unit it was trained on.
+// warnOfDurations adds a warning with the unit of each input that is a duration, unless the model records the unit that
+// it was trained on.
 func (p *predictPipeline) warnOfDurations(pandasTypes map[string]string) {
 	for _, column := range p.info.Columns() {
-		if unit, ok := strings.CutPrefix(pandasTypes[column], "timedelta64"); ok {
+		if unit, ok := strings.CutPrefix(pandasTypes[column], "timedelta64"); ok && p.info.Durations[column] == "" {
 			p.notes.Notef("column %s: the model receives its durations as integers in %s; check that it was trained on that unit",
 				column, strings.Trim(unit, "[]"))
 		}

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 
@@ -180,6 +181,9 @@ func tableFor(ctx context.Context, step Step, name string, trained model.Trained
 	if err == nil {
 		categories, _ := model.ParseCategories(schema.Categories) // Describing the files has parsed them.
 		err = requireColumns(ctx, step, step.files().Open, data.Source(), slices.Concat(p.Inputs, model.Columns(categories), schema.RawNames()))
+	}
+	if err == nil {
+		err = data.Source().RequireUnits(ctx, step.files().Open, slices.Collect(maps.Keys(schema.Durations)), schema.Durations)
 	}
 	if err != nil {
 		return data, DataError(err)
