@@ -17,7 +17,7 @@ import (
 // checkQueries compiles the workflow's SQL queries. Inputs that cannot be read now are checked when the step runs.
 func checkQueries(ctx context.Context, w *workflow.Workflow, files []*weirv1.InputFile) error {
 	return w.CheckQueries(func(config workflow.SQLConfig) (problem string, start, end int) {
-		query := sqlquery.Query{Text: config.Query, Parameters: config.Parameters, Types: config.Types}
+		query := sqlquery.Query{Text: config.Query, Parameters: config.Parameters, Types: config.Types, Edition: edition.Newest}
 		if config.File != "" {
 			var err error
 			if len(source.Select(config.File, files)) == 0 {

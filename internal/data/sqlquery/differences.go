@@ -7,13 +7,17 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/internal/data/sqlquery/sqlite"
+	"github.com/weir-ml/weir/internal/edition"
 )
 
 // SQLite computes some expressions differently from DuckDB and PostgreSQL. The results of these expressions must not
 // change, so the step only warns about them. The warnings are based on tokens and on the loaded values, so an alias can
 // cause or hide a warning.
 
-const engineAdvice = "or set 'engine: duckdb'"
+const (
+	engineAdvice   = "or set 'engine: duckdb'"
+	negativeDigits = "round() ignores negative digits in SQLite; write round(x / 10.0) * 10, " + engineAdvice
+)
 
 var (
 	integerFunctions  = strings.Fields("count length instr unixepoch strftime hash row_number rank dense_rank ntile sign unicode")
@@ -41,7 +45,7 @@ func (d *database) warnOfDifferences() {
 				d.warnAt(t, "CAST to an integer truncates in SQLite, whereas other databases round; apply round() or trunc() first, %s", engineAdvice)
 			}
 		case t.is("round") && len(args) == 2 && d.isNegative(args[1]):
-			d.warnAt(t, "round() ignores negative digits in SQLite; write round(x / 10.0) * 10, %s", engineAdvice)
+			d.warnAt(t, "%s", negativeDigits)
 		case t.is("max", "min") && len(args) > 1 && !list.at(t.opener-1).is("coalesce", "ifnull") && d.estimate(span{i + 2, list.closer(i + 1)}).isNullable:
 			d.warnAt(t, "%s() of several values is NULL if one of them is, unlike greatest() and least(); write coalesce(%[1]s(a, b), a, b), %[2]s",
 				t.text, engineAdvice)
@@ -51,6 +55,29 @@ func (d *database) warnOfDifferences() {
 			d.warnOfArithmetic(i)
 		}
 	}
+}
+
+// checkRounding rejects round() with a negative constant as its digits, for which no query can intend SQLite's result.
+func (d *database) checkRounding() error {
+	if !d.query.Edition.Has(edition.NegativeDigits) {
+		return nil
+	}
+	for i, t := range d.tokens {
+		if t.kind != wordToken || !t.is("round") || !d.tokens.at(i+1).is("(") {
+			continue
+		}
+		if args := d.tokens.arguments(i + 1); len(args) == 2 && d.isNegativeConstant(args[1]) {
+			return d.errorAt(t, "%s", negativeDigits)
+		}
+	}
+	return nil
+}
+
+func (d *database) isNegativeConstant(s span) bool {
+	last := d.tokens.at(s.to - 1)
+	isParameter := s.to-s.from == 1
+	isLiteral := s.to-s.from == 2 && last.kind == numberToken && last.text != "0"
+	return (isParameter || isLiteral) && d.isNegative(s)
 }
 
 // computesWith reports whether the query names a column and has arithmetic, as opposed to only copying or comparing it.

@@ -1,12 +1,15 @@
 package sqlquery
 
 import (
+	"encoding/json"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/parquet-go/parquet-go"
+
+	"github.com/weir-ml/weir/internal/edition"
 )
 
 func TestDifferencesFromOtherDatabasesAreNoted(t *testing.T) {
@@ -70,5 +73,15 @@ func TestAdviceKeepsResults(t *testing.T) {
 		round(22.75 / 10.0) * 10, mod(22.75, 1), date('2026-01-31', '+1 month', 'floor'), 1.0 * 7 / 2, trunc(7 / 2)`})
 	if want := "23,1,2,20.0,0.75,2026-02-28,3.5,3"; err != nil || got.rows() != want || got.warnings != nil {
 		t.Errorf("got %s, notes %q, error %v; want %s", got.rows(), got.warnings, err, want)
+	}
+}
+
+func TestRoundingToNegativeDigitsIsRejected(t *testing.T) {
+	parameters := map[string]json.RawMessage{"digits": json.RawMessage("-2")}
+	for digits, isRejected := range map[string]bool{"-1": true, ":digits": true, "1": false, "-0": false, "-1 + 2": false, "-:digits": false} {
+		query := Query{Text: "SELECT round(22.75, " + digits + "), :digits AS d", Parameters: parameters, Edition: edition.Newest}
+		if err := Check(query); (err != nil) != isRejected || (isRejected && !strings.Contains(err.Error(), "ignores negative digits")) {
+			t.Errorf("%s digits: got %v", digits, err)
+		}
 	}
 }

@@ -22,6 +22,7 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/data/sqlquery/sqlite"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/text/datetime"
 )
@@ -40,6 +41,8 @@ type Query struct {
 	Parameters map[string]json.RawMessage
 	// Types has the declared types of result columns, such as "boolean".
 	Types map[string]string
+	// Edition is that of the run.
+	Edition edition.Edition
 }
 
 // Table is an input of a query.
@@ -205,7 +208,10 @@ func (d *database) analyze() error {
 		return d.explain(err, true)
 	}
 	defer s.Close()
-	if err := d.decodeParameters(); err != nil || s == nil {
+	if err := d.decodeParameters(); err != nil {
+		return err
+	}
+	if err := d.checkRounding(); err != nil || s == nil {
 		return err
 	}
 	if slices.ContainsFunc(s.Parameters(), func(name string) bool { return name == "" || !strings.ContainsAny(name[:1], ":@$") }) {

@@ -92,8 +92,8 @@ func (t *transformation) load(ctx context.Context, j *join) error {
 	right, keys, numAdded := j.right, j.right.names, len(j.table.slots)
 	j.empty = make([]string, numAdded)
 	j.timeCheck = t.newTimeFormatCheck("join", func(string) string {
-		return "convert the key of both tables with time() in earlier transform steps"
-	}, keys)
+		return "to compare times, convert the key of both tables with time() in earlier transform steps"
+	}, right)
 	types := newColumnTypes(ctx, t.step.files().Open, j.table.source)
 	origins := make([]*formula.Origin, len(keys))
 	indices := make([]int, len(keys))
@@ -120,7 +120,9 @@ func (t *transformation) load(ctx context.Context, j *join) error {
 		if err := t.budget.charge("the table", record); err != nil {
 			return err
 		}
-		j.timeCheck.add(row{record, origins, wrapErr}, indices)
+		if err := j.timeCheck.add(row{record, origins, wrapErr}, indices); err != nil {
+			return err
+		}
 		j.rightRows[key] = record
 		return nil
 	})

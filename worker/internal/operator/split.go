@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -58,6 +59,7 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 			firstBad = err.Error()
 		}
 	}
+	var coarseLabel error
 	description := dataloader.Description{
 		Edition:          edition.Edition(step.Spec.GetEdition()),
 		Files:            files,
@@ -105,7 +107,8 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 				column, values, example[0], example[1], advice)
 		},
 		Coarse: func(column string, resolution float64) {
-			notePrecisionLoss(step, column, resolution, column == config.Label || slices.Contains(config.Labels, column))
+			isLabel := column == config.Label || slices.Contains(config.Labels, column)
+			coarseLabel = cmp.Or(coarseLabel, checkPrecision(step, column, resolution, isLabel))
 		},
 		ConstantLabel: func() { constant = true },
 		Outlier: func(column string, o dataloader.Outlier) {
@@ -132,6 +135,9 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 	parts, err := divide(ctx, step, description, max(config.Workers, 1))
 	if err != nil {
 		return nil, DataError(step.files().ExplainTable(ctx, config.Data, err))
+	}
+	if coarseLabel != nil {
+		return nil, Permanent(coarseLabel)
 	}
 	train := parts.Train
 	test := parts.Test
@@ -186,14 +192,20 @@ func noteTrainingSet(step Step, parts dataloader.Parts, hasConstantLabel bool) {
 	}
 }
 
-// notePrecisionLoss warns that float32 cannot distinguish the values of a column.
-func notePrecisionLoss(step Step, column string, resolution float64, isLabel bool) {
+// checkPrecision handles a column whose values float32 cannot distinguish. That is an error for a label, but a feature may
+// not need the precision.
+func checkPrecision(step Step, column string, resolution float64, isLabel bool) error {
+	if isLabel && edition.Edition(step.Spec.GetEdition()).Has(edition.PreciseLabels) {
+		return fmt.Errorf("column %s: the labels are large and close together, so training and metrics would round them to multiples of %g; "+
+			"subtract a constant offset from them in a transform step, and add it to the predictions", column, resolution)
+	}
 	advice := "both in training and in prediction requests, or, if they are times, add elapsed(" + column + ") to 'categories'"
 	if isLabel {
 		advice = "and add it to the predictions; until then, the metrics describe the rounded labels"
 	}
 	step.Notes.Notef("column %s: the values are large and close together, so the model sees them with a resolution of only %g; "+
 		"subtract a constant offset from them, %s", column, resolution, advice)
+	return nil
 }
 
 // allRecords returns the training set of a split that holds out nothing.

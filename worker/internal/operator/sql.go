@@ -131,7 +131,7 @@ func reserveOutsideHeap(bytes int64) (release func()) {
 
 // queryOf reads the text of the query, and the column names of its tables.
 func (step Step) queryOf(ctx context.Context, config workflow.SQLConfig) (query sqlquery.Query, err error) {
-	query = sqlquery.Query{Text: config.Query, Parameters: config.Parameters, Types: config.Types}
+	query = sqlquery.Query{Text: config.Query, Parameters: config.Parameters, Types: config.Types, Edition: edition.Edition(step.Spec.GetEdition())}
 	if config.File != "" {
 		var digest string
 		for _, f := range step.Spec.GetFiles() {

@@ -39,7 +39,7 @@ func TestKeysWarnOfTimesWithSeveralSpellings(t *testing.T) {
 		}
 		data := tables.write("a.csv", text)
 		for _, setting := range []string{`"unique": ["site", "sold at"]`, `"group": ["site", "sold at"]`} {
-			records, notes := tables.transformed(edition.Newest, data, "{"+setting+"}")
+			records, notes := tables.transformed(edition.TimeKeys-1, data, "{"+setting+"}")
 			if records != fmt.Sprint(len(written)) || (notes == "") != (len(values) == len(written)) {
 				t.Fatalf("%s: %s records, notes %q for\n%s", setting, records, notes, text)
 			}
@@ -80,9 +80,34 @@ func TestJoinWarnsOfTimesWithSeveralSpellings(t *testing.T) {
 			return tables.write(name+".csv", "at,"+name+"\n"+strings.ReplaceAll(keys+" ", " ", ",1\n"))
 		}
 		settings := fmt.Sprintf(`{"join": [{"data": %q, "on": "at", "otherwise": "keep"}]}`, write("right", c.right))
-		_, notes := tables.transformed(edition.Newest, write("left", c.left), settings)
+		_, notes := tables.transformed(edition.TimeKeys-1, write("left", c.left), settings)
 		if (notes == "") != (c.want == "") || !strings.Contains(notes, c.want) {
 			t.Errorf("%s with %s: got %q, want %q", c.left, c.right, notes, c.want)
+		}
+	}
+}
+
+func TestKeysRejectTimesWithSeveralSpellings(t *testing.T) {
+	tables := newTables(t)
+	for keys, isRejected := range map[string]bool{
+		"2024-03-13 13.03.2024":                          true,
+		"02/01/2024 2/1/2024":                            true,
+		"2024-02-01T10:00:00+02:00 2024-02-01T08:00:00Z": true,
+		"02/01/2024 2024-02-01 2024-03-13 20240313":      true,
+		"02/01/2024 2024-02-01":                          false, // They are equal only if the month comes first.
+		"2024-03-13 2024-03-13 14.03.2024":               false,
+	} {
+		values := strings.Fields(keys)
+		last := len(values) - 1
+		data := tables.write("a.csv", "at,x\n"+strings.Join(values, ",1\n")+",1\n")
+		right := tables.write("right.csv", "at,y\n"+values[last-1]+",1\n")
+		for _, format := range []string{`{"unique": [%q]}`, `{"group": [%q]}`, `{"join": [{"data": "` + right + `", "on": %q, "otherwise": "keep"}]}`} {
+			settings := fmt.Sprintf(format, "at")
+			_, err := tables.run(edition.Newest, operator.Transform, data, settings)
+			if (err != nil) != isRejected || (isRejected && !strings.Contains(err.Error(), "write exact(at)")) {
+				t.Errorf("%s with %s: got %v", keys, settings, err)
+			}
+			tables.transformed(edition.Newest, data, fmt.Sprintf(format, "exact(at)"))
 		}
 	}
 }

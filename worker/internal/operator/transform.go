@@ -547,7 +547,9 @@ func (t *transformation) readSource(ctx context.Context, next func(row) error) e
 			if j.extend(record) {
 				continue
 			}
-			j.timeCheck.check(row{record, t.origins, wrapErr}, j.left.indices)
+			if err := j.timeCheck.check(row{record, t.origins, wrapErr}, j.left.indices); err != nil {
+				return err
+			}
 			if j.onNoMatch == "keep" {
 				continue
 			}
