@@ -29,7 +29,7 @@ func (g gradientLoop) recordOutputs(ctx context.Context, trained *model.Trained)
 	if err != nil {
 		return err
 	}
-	resetNote, err := p.ResetNote(parameters)
+	resetNote, err := p.RecordResets(records, parameters)
 	if err != nil {
 		return err
 	}

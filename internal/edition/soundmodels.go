@@ -10,4 +10,7 @@ const (
 	RefusedImports Edition = 9
 	// ScoredLabels scores the class that an imported model returns. Earlier editions score its most probable class.
 	ScoredLabels Edition = 9
+	// RefusedResets fails the export of a module whose results depend on a buffer that each call resets. Earlier editions
+	// only add a note to its training job.
+	RefusedResets Edition = 9
 )

@@ -1,6 +1,7 @@
 package program
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -80,9 +81,8 @@ func (v *Verification) unsavedNote() string {
 		"lacks; register it as a buffer in the constructor, update it in place, and train again", list(v.Unsaved))
 }
 
-// ResetNote returns a note if the module has changed a buffer that is reset on each call, and the reset affects its
-// results. ResetNote calls the module in training mode, so it must follow Record.
-func (p *Program) ResetNote(parameters []float32) (string, error) {
+// RecordResets sets v.Reset, and returns the note for it. It calls the module in training mode, so it must follow Record.
+func (p *Program) RecordResets(v *Verification, parameters []float32) (note string, err error) {
 	if p.stages != nil { // A stage cannot change a buffer.
 		return "", nil
 	}
@@ -91,10 +91,24 @@ func (p *Program) ResetNote(parameters []float32) (string, error) {
 		plugin.Reply
 		Names []string `json:"names"`
 	}
-	err := p.call(map[string]any{"verb": "resets", "parameters": p.inputRegion(raw.Bytes(parameters))}, &reply)
+	err = p.call(map[string]any{"verb": "resets", "parameters": p.inputRegion(raw.Bytes(parameters))}, &reply)
 	if err != nil || len(reply.Names) == 0 {
 		return "", ignoreFault(err)
 	}
+	v.Reset = reply.Names
+	return v.resetProblem(), nil
+}
+
+// CheckResets returns a *VerificationError if stored records show that training has reset a buffer on which the module depends.
+func CheckResets(content []byte) error {
+	var v Verification
+	if json.Unmarshal(content, &v) != nil || len(v.Reset) == 0 { // Verify reports damaged records.
+		return nil
+	}
+	return &VerificationError{v.resetProblem()}
+}
+
+func (v *Verification) resetProblem() string {
 	return fmt.Sprintf("the module changes the buffer %s, but Weir resets it before every call, so the job has trained another model than "+
-		"plain PyTorch would; register it as a floating-point buffer without persistent=False, and train again", list(reply.Names)), nil
+		"plain PyTorch would; register it as a floating-point buffer without persistent=False, and train again", list(v.Reset))
 }

@@ -48,6 +48,8 @@ type Verification struct {
 	Differing []string `json:"differing,omitempty"`
 	// Unsaved lists variables outside the state_dict that training has changed, and on which the outputs depend.
 	Unsaved []string `json:"unsaved,omitempty"`
+	// Reset lists the buffers that the module changes and each call resets, if that affects its results.
+	Reset []string `json:"reset,omitempty"`
 	// Amplified has the outputs for the records with larger features, on which Unsaved may have more effect. It is optional.
 	Amplified floats `json:"amplified,omitempty"`
 	// Item has the records of the item tower, if the model has a catalog. The other records then belong to the query

@@ -101,7 +101,7 @@ func (m trainedModule) record(t *testing.T) (records []byte, note string) {
 	t.Helper()
 	v, note, err := m.program.Record(m.model, m.bundle.Spec.Layout.Hidden, m.bundle.Parameters, nil)
 	must(t, err)
-	resetNote, err := m.program.ResetNote(m.bundle.Parameters)
+	resetNote, err := m.program.RecordResets(v, m.bundle.Parameters)
 	must(t, err)
 	records, err = json.Marshal(v)
 	must(t, err)
@@ -165,6 +165,9 @@ func TestPythonHiddenStateIsReproducedOrRefused(t *testing.T) {
 				records, note := m.record(t)
 				if !strings.Contains(note, test.note) || (note == "") != (test.note == "") {
 					t.Errorf("got the note %q, want %q", note, test.note)
+				}
+				if err := program.CheckResets(records); (err != nil) != strings.Contains(test.note, "changes the buffer") {
+					t.Errorf("the check of an export returned %v", err)
 				}
 				m.load(t)
 				if runner, ok := m.bundle.Network.(*program.Runner); ok && test.note == "" {

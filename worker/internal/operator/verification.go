@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/checkpoint/reader"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/runtime/program"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
@@ -54,6 +55,9 @@ func verifyExport(ctx context.Context, step Step, t model.Trained, b model.Bundl
 	records, err := readVerification(ctx, step, t, &b)
 	if records == nil || err != nil {
 		return nil, err
+	}
+	if err := program.CheckResets(records); err != nil && edition.Edition(step.Spec.GetEdition()).Has(edition.RefusedResets) {
+		return nil, Permanent(err)
 	}
 	const unverified = "the model is verified only when it is loaded, because this step cannot run it"
 	limit := int64(step.Spec.GetResources().GetMemoryBytes())
