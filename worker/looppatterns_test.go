@@ -87,11 +87,26 @@ func (f *forkServer) local(t *testing.T, backend, pattern string, replicas int) 
 // replicate trains a loop pattern on two workers and two servers. fault, if not nil, happens in step 20.
 func (f *forkServer) replicate(t *testing.T, pattern string, e edition.Edition, fault func(*gang)) (result, []stateDict) {
 	t.Helper()
-	directory, socket := t.TempDir(), filepath.Join(f.sockets, pattern)
+	directory := t.TempDir()
+	g := f.start(t, pattern, directory, e, false, fault)
+	r := g.wait()
+	storedState(t, g)
+	states := make([]stateDict, loopReplicas)
+	for rank := range states {
+		states[rank] = readState(t, directory, rank)
+	}
+	return r, states
+}
+
+// start begins the job of replicate, and returns after the fault.
+func (f *forkServer) start(t *testing.T, pattern, directory string, e edition.Edition, acceptsLoss bool, fault func(*gang)) *gang {
+	t.Helper()
+	socket := filepath.Join(f.sockets, pattern)
 	clipNorm := map[string]float64{"ClippedMean": 0.5}[pattern]
 	encoded, err := json.Marshal(workflow.ReplicateConfig{
 		Command:     append(f.command[:len(f.command):len(f.command)], "train", "weir", pattern, strconv.Itoa(loopReplicas), directory),
 		Environment: map[string]string{"FAULT": socket}, Replicas: loopReplicas, Partitions: 6, CheckpointEvery: 7, ClipNorm: clipNorm,
+		AcceptLostState: acceptsLoss,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -121,13 +136,7 @@ func (f *forkServer) replicate(t *testing.T, pattern string, e edition.Edition, 
 			g.failure <- failure
 		}
 	}
-	r := g.wait()
-	storedState(t, g)
-	states := make([]stateDict, loopReplicas)
-	for rank := range states {
-		states[rank] = readState(t, directory, rank)
-	}
-	return r, states
+	return g
 }
 
 func readState(t *testing.T, directory string, rank int) (state stateDict) {
@@ -211,10 +220,8 @@ func TestPythonLoopPatterns(t *testing.T) {
 		})
 	}
 	for pattern, note := range map[string]string{
-		"UnseededDropout": "draws random numbers", "OwnGenerator": "draws random numbers", "PlainLoader": "did not resume at the same batch",
-		"UnkeptAverage": "call opt.keep(module)", "LateScheduler": "create schedulers before the loop", "RatePerRank": "the replicas disagree",
-		"CarriedGradients": "carries gradients", "ClippedNorm": "set clip_norm", "ClippedSpike": "set clip_norm",
-		"ResetMoments": "clears or changes has no effect",
+		"UnseededDropout": "draws random numbers", "OwnGenerator": "draws random numbers", "RatePerRank": "the replicas disagree",
+		"ClippedNorm": "set clip_norm", "ClippedSpike": "set clip_norm", "ResetMoments": "clears or changes has no effect",
 	} {
 		t.Run(pattern, func(t *testing.T) { // The note must reach replica 0 from the replicas of another worker.
 			if got, _ := f.replicate(t, pattern, edition.Newest, faults[2].inject); !strings.Contains(got.Notes, note) {
@@ -232,6 +239,30 @@ func TestPythonLoopPatterns(t *testing.T) {
 			t.Errorf("without a scheduler: %+v, with one: %+v", constant, scheduled)
 		}
 	})
+}
+
+func TestPythonLoopStopsAfterLosingState(t *testing.T) {
+	f := startForkServer(t)
+	fault := func(g *gang) { g.replaceWorker(1) }
+	for pattern, remedy := range map[string]string{
+		"PlainLoader": "use opt.batches(loader)", "UnkeptAverage": "call opt.keep(module)",
+		"LateScheduler": "create schedulers before the loop", "CarriedGradients": "call opt.zero_grad() in every iteration",
+	} {
+		t.Run(pattern, func(t *testing.T) {
+			g := f.start(t, pattern, t.TempDir(), edition.Newest, false, fault)
+			select {
+			case failure := <-g.failure:
+				if !failure.Permanent || !strings.Contains(failure.Message, remedy) || !strings.Contains(failure.Message, ".accept_lost_state=true") {
+					t.Errorf("got the failure %v", failure)
+				}
+			case <-g.outputs:
+				t.Error("the job succeeded")
+			}
+			if got := f.start(t, pattern, t.TempDir(), edition.Newest, true, fault).wait(); !strings.Contains(got.Notes, remedy) {
+				t.Errorf("with accept_lost_state, got the notes %q, want %q", got.Notes, remedy)
+			}
+		})
+	}
 }
 
 func TestPythonEpochLoopsTrainLikeOneLoop(t *testing.T) {

@@ -159,6 +159,10 @@ func openScriptPool(ctx context.Context, cfg Config, step Step) (*scriptPool, er
 	s.environment = append(plugin.CommandEnvironment(os.Environ(), pythonPath, plugin.Capability()), workingcopy.CodeVariable+"="+s.dir,
 		"WEIR_RUN_ID="+run, "WEIR_STEP="+name, "WEIR_WORLD_SIZE="+strconv.Itoa(s.config.Replicas), "WEIR_SEED="+strconv.FormatUint(step.Spec.GetSeed(), 10))
 	s.environment = append(s.environment, "WEIR_EDITION="+strconv.Itoa(int(s.edition)))
+	isInspection := s.config.Fork != nil && s.config.Fork.Inspect > 0 // It trains no model.
+	if s.edition.Has(edition.LostState) && !s.config.AcceptLostState && !isInspection {
+		s.environment = append(s.environment, "WEIR_REFUSE_LOST_STATE=1")
+	}
 	for name, value := range step.Spec.GetEnvironment() { // The run's logical time.
 		s.environment = append(s.environment, name+"="+value)
 	}

@@ -23,8 +23,9 @@ from weir.replica.comparison import SUMMED, Comparison
 from weir.replica.gradients import CarryDetector, ChangeDetector
 from weir.replica.loops import Loop, were_written
 from weir.replica.lost_state import LostStateDetector
-from weir.replica.notes import FLAGS, STATE_WRITTEN, Note, Notes
+from weir.replica.notes import FLAGS, STATE_WRITTEN, UNPICKLABLE_SCHEDULER, Note, Notes
 from weir.replica.other_optimizers import OtherOptimizers
+from weir.replica.positions import PositionDetector
 from weir.replica.vector import Vector
 
 _MAX_FROZEN_BYTES = 1 << 20  # Exchanging fewer frozen values is not worth a note.
@@ -99,7 +100,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
             raise ValueError("DistributedOptimizer: no trainable parameters")
         # Optimizer.__init__ would copy the groups, which must remain shared with the wrapped optimizer.
         self.__setstate__({"defaults": {"lr": rate} if self._wrapped is None else self._wrapped.defaults, "state": defaultdict(dict)})
-        self._notes = Notes()
+        self._notes = Notes(self._gang.refuses_loss)
         self._watch_states()  # The script may keep a reference to a state, so replace it before the loop starts.
         self._kept: dict[str, Any] = {}
         self._kept_per_replica: list[Any] = []
@@ -108,10 +109,12 @@ class DistributedOptimizer(torch.optim.Optimizer):
         self._joined = False
         self._loads_state = False  # whether load_state_dict was asked to change the optimizer's state
         self._loop = Loop(0, 0, 0, 0)  # the latest loop, once the replica has joined
+        self._step = 0  # the number of this iteration
         self._calls = 0  # calls of step in this iteration
         self._needs_restore = False  # whether a restart or rollback has changed the version since the last iteration
         self._replaying = False  # whether this iteration replays the one that produced the current version
         self._lost_state: LostStateDetector | None = None  # set after a restart
+        self._position_detector: PositionDetector | None = None  # set after a restart
         self._carry_detector: CarryDetector | None = None  # set from a restart until the next step
         self._change_detector: ChangeDetector | None = None  # set with several replicas, until it detects a change
 
@@ -272,6 +275,8 @@ class DistributedOptimizer(torch.optim.Optimizer):
         self._check_state_unchanged()
         if self._calls > 1 and self._lost_state:
             self._notes.add(Note.STEPS)
+        if self._calls == 1 and self._position_detector and self._position_detector.is_lost(self._step, self._loop.first):
+            self._notes.add_loss(Note.LOADER)
         with torch.no_grad():
             if self._replaying or self._needs_restore:
                 self._restore()
@@ -348,11 +353,13 @@ class DistributedOptimizer(torch.optim.Optimizer):
         """
         while self._needs_restore or self._replaying or self._gang.version < min(loop.end, self._gang.stop):
             if self._needs_restore:
+                self._position_detector = PositionDetector()  # A kept object may skip ahead when it is restored.
                 with torch.no_grad():
                     self._restore()
                 self._needs_restore, self._replaying = False, self._gang.version > 0
-                self._lost_state = LostStateDetector(self._positions.keys(), self._stored_keys, seeded)
+                self._lost_state = LostStateDetector(list(self._parameters.values()), self._stored_members, seeded)
             step, self._calls = min(self._gang.version, loop.end) - self._replaying, 0
+            self._step = step
             if not self._replaying:
                 self._gang.begin_step()
             yield step
@@ -365,6 +372,8 @@ class DistributedOptimizer(torch.optim.Optimizer):
                 self._replaying = False
                 if self._gang.version <= loop.end:  # Otherwise, a later loop restores the files.
                     self._notes.add_appended(self._gang.appended_files())
+                if self._gang.version < loop.end and (self._gang.version - loop.first) % self._calls:
+                    self._notes.add_loss(Note.STEPS)
                 self._check_lost_state()
                 self._lost_state.scan()  # The first iteration may have created an iterator.
         loop.exhausted = True
@@ -431,7 +440,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
         if any(self._state.has_module(module) for module in self._private.modules):
             raise ValueError("opt.keep: a module with per_replica=True is part of a trained or shared module; keep only separate modules")
         private = [member for module in self._private.modules for member in state.members(module, parameters=True)]
-        self._stored_keys = self._state.keys | {member.key for member in private}
+        self._stored_members = [*self._state.members, *private]
         if self._gang.controls:
             self._first_state = self._state.dump(self.param_groups, 0)
             self._first_pool = self._state.pool.copy()
@@ -464,14 +473,17 @@ class DistributedOptimizer(torch.optim.Optimizer):
 
     def _find_schedulers(self) -> dict[str, Any]:
         """Return the schedulers that were not passed to keep, by a name that is the same in every process."""
-        self._scheduled = "initial_lr" in self.param_groups[0]  # A scheduler adds this key.
+        optimizers = [self] if self._wrapped is None else [self, self._wrapped]
+        self._late_scheduler = schedules.LateScheduler(optimizers)
         self._incomplete = False  # whether a restart loses the state of a scheduler
         found: dict[str, Any] = {}
-        for scheduler in find.schedulers([self] if self._wrapped is None else [self, self._wrapped]):
+        for scheduler in find.schedulers(optimizers):
             if not any(scheduler is item for item in (*self._kept.values(), *self._kept_per_replica)):
                 try:
                     name = f"{type(scheduler).__name__} {derive_seed(state.dumps(scheduler.state_dict()))}"
-                except (pickle.PicklingError, AttributeError, RecursionError, TypeError, ValueError):
+                except (pickle.PicklingError, AttributeError, RecursionError, TypeError, ValueError) as error:
+                    if self._notes.refuses_loss:
+                        raise RuntimeError(f"{type(scheduler).__name__}: {UNPICKLABLE_SCHEDULER}") from error
                     self._incomplete = True
                     continue
                 self._incomplete |= name in found
@@ -515,6 +527,8 @@ class DistributedOptimizer(torch.optim.Optimizer):
 
     def _check_gradients(self) -> None:
         if self._carry_detector and self._carry_detector.finish():
+            if self._carry_detector.is_certain:
+                self._notes.add_loss(Note.CARRIED)
             self._notes.add(Note.CARRIED)
         self._carry_detector = None
         if self._change_detector and self._change_detector.check():
@@ -541,7 +555,10 @@ class DistributedOptimizer(torch.optim.Optimizer):
             vector.read()
             return
         checksums = self._comparison.checksums(expected, self._loop.end)
-        local_state = self._state.dump(self.param_groups, checksum, checksums)
+        if self._late_scheduler.is_lost():
+            self._notes.add_loss(Note.STATE)
+        scheduling = self._gang.tracks_loss and self._late_scheduler.observe()
+        local_state = self._state.dump(self.param_groups, checksum, checksums, scheduling)
         self._private.update()
         self._write_sums()
         if expected == _SCHEDULE_STEP and self._loop.epochs > 1:  # A loop over several epochs is usually the whole job.
@@ -549,8 +566,7 @@ class DistributedOptimizer(torch.optim.Optimizer):
         if self._lost_state:
             if not complete:
                 self._notes.add(Note.MODULE)
-            if self._lost_state.is_due() or expected == self._loop.end:
-                self._check_lost_state()
+            self._check_lost_state(checks_all=self._lost_state.is_due() or expected == self._loop.end)
         self._gang.nondeterministic = gpu.nondeterministic
         if gpu.nondeterministic:
             self._notes.add(Note.NONDETERMINISTIC)
@@ -610,13 +626,23 @@ class DistributedOptimizer(torch.optim.Optimizer):
         else:
             stored, sums, slot = self._first_state, self._first_pool, None
         pool = self._state.pool
-        complete = stored is not None and self._state.restore(pool.load(stored, sums), self.param_groups) and not pool.has_omitted
-        complete &= self._private.restore(slot)
-        created_in_loop = not self._scheduled and "initial_lr" in self.param_groups[0]
-        if not complete or self._incomplete or created_in_loop:
+        loaded = {} if stored is None else pool.load(stored, sums)
+        has_objects = self._state.restore(loaded, self.param_groups) if loaded else not self._state.has_objects
+        has_private = self._private.restore(slot)
+        self._late_scheduler.restore(loaded.get("scheduling", False))
+        if not has_objects or not has_private:
+            self._notes.add_loss(Note.STATE)
+        # An omitted tensor is often a temporary copy, and a scheduler from the loop may have finished or be created again.
+        if not loaded or pool.has_omitted or self._incomplete or self._late_scheduler.exists:
             self._notes.add(Note.STATE)
         self._carry_detector = CarryDetector(self._parameters.values())
 
-    def _check_lost_state(self) -> None:
-        for note in self._lost_state.check() if self._lost_state else ():
+    def _check_lost_state(self, checks_all: bool = True) -> None:
+        if not self._lost_state:
+            return
+        if self._lost_state.has_lost_module(checks_all):
+            self._notes.add_loss(Note.MODULE)
+        if self._lost_state.has_changed_module:
+            self._notes.add(Note.MODULE)
+        for note in self._lost_state.check() if checks_all else ():
             self._notes.add(note)

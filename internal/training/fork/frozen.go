@@ -68,7 +68,7 @@ var frozenTables = []frozen{{
 	},
 }, {
 	since:         12,
-	resumes:       []string{"copies", "double_after", "rebalance", "servers", "workers"},
+	resumes:       []string{"accept_lost_state", "copies", "double_after", "rebalance", "servers", "workers"},
 	resumesPrefix: "checkpoint_",
 	mayResume:     []string{"epochs", "model_parallel", "non_finite", "optimizer", "patience", "stop_after"},
 	unsetInTrain: []string{
@@ -78,7 +78,7 @@ var frozenTables = []frozen{{
 		"verify_versions",
 	},
 	unsetInLoop: []string{
-		"checkpoint_history", "checkpoint_interval", "clip_norm", "code", "command", "copies", "environment", "files", "fork",
+		"accept_lost_state", "checkpoint_history", "checkpoint_interval", "clip_norm", "code", "command", "copies", "environment", "files", "fork",
 		"instruction_set", "rebalance", "transfer_precision",
 	},
 }}

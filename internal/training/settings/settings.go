@@ -86,6 +86,7 @@ var table = []Setting{
 	{"command", AllSteps, StartsOver, NoRefit},
 	{"code", AllSteps, StartsOver, NoRefit},
 	{"files", AllSteps, StartsOver, NoRefit},
+	{"accept_lost_state", LaterSteps, Resumes, NoRefit},
 
 	// Optimization.
 	{"optimizer", LaterSteps, MayResume, Copied},

@@ -18,7 +18,7 @@ from typing import Any, TextIO
 
 import numpy as np
 
-from weir._task import debugging, messages
+from weir._task import debugging, lost, messages
 from weir._task.optimizers import Optimizer, Values
 from weir.replica.files import OpenFiles
 from weir.replica.window import Window
@@ -29,6 +29,7 @@ AVERAGE_RATE = 0.1  # The servers move a running average by this fraction of the
 CONTROL_EDITION = 3
 EXTEND_EDITION = 4
 SUMS_EDITION = 6
+LOST_STATE_EDITION = 9
 ONE_OPTIMIZER = (
     "use one optimizer with several parameter groups, or run the script with DistributedDataParallel as a gang "
     "(a command step with 'processes'; see docs/guides/distributed-scripts.md)"
@@ -67,6 +68,8 @@ class Gang:
     controls = True  # whether step accepts a control message; false in editions 1 and 2
     extensible = True  # whether extend may be called; false before edition 4
     sums = True  # whether a step's control may have the field summed; false before edition 6
+    tracks_loss = False  # whether the stored state records what a restart would lose; false before edition 9
+    refuses_loss = False  # whether the loop must stop after a restore that has lost state
     nondeterministic = False  # whether the script has used an operation without a deterministic algorithm
     chooses_gpu = False  # whether the script trains on another GPU than its default one
     gpu_usage: Callable[[], float] | None = None  # `weir.gpu.usage`, if the script trains on its own GPU and no other
@@ -149,6 +152,8 @@ class ClusterGang(Gang):
         edition = int(os.environ.get("WEIR_EDITION", "0"))
         self.controls, self.extensible = edition >= CONTROL_EDITION, edition >= EXTEND_EDITION
         self.sums = edition >= SUMS_EDITION
+        self.tracks_loss = edition >= LOST_STATE_EDITION
+        self.refuses_loss = lost.is_refused() and "WEIR_DEBUGGER" not in os.environ
         self._files = OpenFiles(json.loads(os.environ["WEIR_FILES"])) if "WEIR_FILES" in os.environ else None
         self._memory = self._connect()
         self._descriptor, self._offset = self._memory, 0  # the location of the current version

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from weir import task
-from weir._task import commits
+from weir._task import commits, lost
 
 
 def require_stored(setting: str, directory: str | os.PathLike[str]) -> None:
@@ -28,13 +28,9 @@ def warn_differs(cause: str, remedy: str) -> None:
 
 def refuse_lost_state(cause: str, remedy: str) -> None:
     """Fail a restart that has lost state, unless its step accepts that. Outside a workflow, only warn."""
-    if not os.environ.get("WEIR_REFUSE_LOST_STATE"):
-        warn_differs(cause, remedy)
-        return
-    raise RuntimeError(
-        f"{cause}, so the result would be wrong; {remedy}. The checkpoint is kept; to continue from it anyway, "
-        f"retry the run with --set {os.environ['WEIR_STEP']}.accept_lost_state=true"
-    )
+    if lost.is_refused():
+        raise lost.error(cause, remedy)
+    warn_differs(cause, remedy)
 
 
 def scalars(values: Mapping[str, Any]) -> dict[str, float]:

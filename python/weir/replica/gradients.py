@@ -22,13 +22,18 @@ class CarryDetector:
     def __init__(self, parameters: Iterable[torch.Tensor]) -> None:
         self._unchecked = {p: p.grad.fill_(-0.0) for p in parameters if p.grad is not None and p.is_floating_point()}
         self._hooks = [p.register_hook(functools.partial(self._check, p)) for p in self._unchecked if p.requires_grad]
+        self._versions = {p: gradient._version for p, gradient in self._unchecked.items()}
         self._found = False
+        self.is_certain = False  # False if the script has written to the gradients, because a multiplication by 0 also keeps the sign.
 
     def _check(self, parameter: torch.Tensor, _: torch.Tensor | None = None) -> None:
         """Check a gradient before backward accumulates into it."""
         restored = self._unchecked.pop(parameter, None)
-        if restored is not None and restored is parameter.grad and restored.numel():
-            self._found |= bool((restored.signbit() & (restored == 0)).all())
+        if restored is None or restored is not parameter.grad or not restored.numel():
+            return
+        if (restored.signbit() & (restored == 0)).all():
+            self._found = True
+            self.is_certain |= restored._version == self._versions[parameter]
 
     def finish(self) -> bool:
         """Stop observing, and report whether a restored gradient was used."""

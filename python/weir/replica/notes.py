@@ -9,6 +9,7 @@ import warnings
 from collections.abc import Sequence
 from pathlib import Path
 
+from weir._task import lost
 from weir._task.optimizers import Values
 
 _RESUMED = "the loop resumed from a stored step"  # after a failure, or in a fork or an inspection
@@ -22,7 +23,7 @@ class Note(enum.Enum):
         f"{_RESUMED} and draws random numbers, {_DIFFERS}; "
         "use opt.steps(n, seed=0) or opt.batches(loader) with the global generators, or seed your generators from the step"
     )
-    LOADER = f"{_RESUMED} and its DataLoader did not resume at the same batch, {_DIFFERS}; use opt.batches(loader)"
+    LOADER = f"{_RESUMED} and its DataLoader may not have resumed at the same batch, {_DIFFERS}; use opt.batches(loader)"
     MODULE = f"{_RESUMED} and changes parameters or buffers that Weir does not store, {_DIFFERS}; call opt.keep(module) before the loop"
     STATE = (
         f"{_RESUMED} and the state of a scheduler or of an object passed to opt.keep could not be restored, {_DIFFERS}; "
@@ -125,6 +126,26 @@ STATE_WRITTEN = (
     "be set; remove that code, since Weir resumes the loop itself, or run the script as a gang (see docs/guides/distributed-scripts.md)"
 )
 
+UNPICKLABLE_SCHEDULER = (
+    "the scheduler's state_dict cannot be pickled, so a restart would lose its position in the schedule; leave out what cannot be "
+    "pickled, such as a lambda, or set accept_lost_state in the replicate step if the rate depends only on the step"
+)
+
+# The cause and the remedy of each loss of state that can be proved.
+_LOSSES = {
+    Note.LOADER: ("its DataLoader did not resume at the same batch", "use opt.batches(loader)"),
+    Note.MODULE: ("updates parameters or buffers that Weir does not store", "call opt.keep(module) before the loop"),
+    Note.STATE: (
+        "the state of a scheduler or of an object passed to opt.keep was not restored",
+        "create schedulers before the loop, pass them to opt.keep, and let every state_dict depend only on the training",
+    ),
+    Note.STEPS: ("skipped the rest of an iteration that calls opt.step() more than once", "call it once"),
+    Note.CARRIED: (
+        "carries gradients across opt.step(), which are not stored",
+        "call opt.zero_grad() in every iteration, and accumulate gradients by several backward() calls before one opt.step()",
+    ),
+}
+
 FLAGS = 32  # elements of the parameter vector that are reserved for flags
 _ALL = list(Note)
 
@@ -132,7 +153,8 @@ _ALL = list(Note)
 class Notes:
     """The notes of all replicas. Each has a flag in the parameter vector, so it survives restarts and reaches replica 0."""
 
-    def __init__(self) -> None:
+    def __init__(self, refuses_loss: bool = False) -> None:
+        self.refuses_loss = refuses_loss
         self._known: set[Note] = set()
         self._own: list[str] = []  # texts without a flag
         self._new: list[str] = []
@@ -146,6 +168,13 @@ class Notes:
             return
         self._known.add(note)
         self._report(note.value)
+
+    def add_loss(self, note: Note) -> None:
+        """Stop a loop that has provably lost state. If its step accepts that, report the note."""
+        if self.refuses_loss:
+            cause, remedy = _LOSSES[note]
+            raise lost.error(f"{_RESUMED} and {cause}", remedy)
+        self.add(note)
 
     def add_appended(self, paths: Sequence[str]) -> None:
         """Report the output files, if any, to which a rerun iteration has appended text after opt.step()."""

@@ -69,18 +69,23 @@ class State:
         self.averages: dict[str, Member] = {}
         self._exact: list[Member] = []
         seen = {id(tensor) for tensor in self._trained}
-        self.keys: set[tuple[int, str]] = set()  # the keys of the stored members
+        self.members: list[Member] = []  # the stored ones
         for prefix, root in roots:
             for path, module in root.named_modules(prefix=prefix or ""):
                 for member in members(module, parameters=bool(prefix)):
                     name = f"buffer{len(self.averages):04d}" if prefix is None else f"{path}.{member.name}".removeprefix(".")
                     if id(member.tensor) in seen or self._add(name, member):
                         seen.add(id(member.tensor))
-                        self.keys.add(member.key)
+                        self.members.append(member)
         self.averages = dict(sorted(self.averages.items()))
         self.pool = Pool([*self._trained, *(tensor for module in modules for tensor in (*module.parameters(), *module.buffers()))])
         if pooled:
             self.pool.reserve(lambda: dumps([item.state_dict() for item in self._objects.values()], self.pool))
+
+    @property
+    def has_objects(self) -> bool:
+        """Whether there are schedulers or kept objects other than modules."""
+        return bool(self._objects)
 
     def has_module(self, module: torch.nn.Module) -> bool:
         """Report whether the replicas share a part of a module."""
@@ -109,8 +114,13 @@ class State:
             return False
         return True
 
-    def dump(self, groups: Sequence[Mapping[str, Any]], writes: int, checksums: Mapping[str, int] | None = None) -> bytes:
-        """Serialize the current state. `writes` is a checksum of the script's writes to parameters, and `checksums` has further ones."""
+    def dump(
+        self, groups: Sequence[Mapping[str, Any]], writes: int, checksums: Mapping[str, int] | None = None, scheduling: bool = False
+    ) -> bytes:
+        """Serialize the current state. `writes` is a checksum of the script's writes to parameters, and `checksums` has further ones.
+
+        `scheduling` is the result of `LateScheduler.observe`.
+        """
         shared = {
             "groups": [{key: value for key, value in group.items() if isinstance(value, _PLAIN)} for group in groups],
             "requires_grad": [tensor.requires_grad for tensor in self._trained],
@@ -125,6 +135,8 @@ class State:
         }
         if checksums:
             state["checksums"] = checksums
+        if scheduling:
+            state["scheduling"] = True
         self.pool.clear()
         return dumps(state, self.pool if self.pool.size else None)
 

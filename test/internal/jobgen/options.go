@@ -89,6 +89,7 @@ var options = []option{
 	"train.instruction_set: portable", // Every machine has it.
 	"train.code: .",
 	"train.files: {weights: weights.txt}",
+	"train.accept_lost_state: true",
 
 	// Optimization.
 	"train.optimizer.name: <momentum|adam>",

@@ -337,7 +337,7 @@ class EpochLoops(OneLoop):
         super().between()
 
 
-# Loops whose result changes after a restart. Each must produce a note.
+# Loops whose result changes after a restart. Each must produce a note, or stop if Weir can prove the loss.
 
 
 class UnseededDropout(Dropout):

@@ -38,6 +38,8 @@ type ReplicateConfig struct {
 	CheckpointEveryWritten bool   `json:"checkpoint_every_written,omitempty"`
 	CheckpointHistory      bool   `json:"checkpoint_history,omitempty"`
 	CheckpointIntervalMS   int64  `json:"checkpoint_interval,omitempty"`
+	// AcceptLostState is as in CommandConfig.
+	AcceptLostState bool `json:"accept_lost_state,omitempty"`
 	// A skipped step of a Fork runs and keeps its number, but its gradient is discarded.
 	Fork *Fork `json:"fork,omitempty"`
 }
@@ -107,6 +109,11 @@ var _ = register(Operator{
 		gangSetting("replicas"), gangSetting("partitions"), gangSetting("workers"), gangSetting("servers"), gangSetting("copies"), gangSetting("rebalance"),
 		gangSetting("checkpoint_every"), gangSetting("checkpoint_interval"), gangSetting("checkpoint_keep"), gangSetting("checkpoint_history"),
 		gangSetting("clip_norm"), gangSetting("non_finite"), gangSetting("transfer_precision"), instructionSetSetting, forkSetting,
+		Setting{
+			Name: "accept_lost_state", Since: edition.LostState, Early: true, Type: Type{Kind: Boolean},
+			Doc: "Continue with a note instead of failing if a resumed loop has lost state, such as the position of a DataLoader. " +
+				"A retry that adds this setting keeps the checkpoint.",
+		},
 	),
 	Outputs:     replicateOutputs,
 	OpenOutputs: true,
