@@ -99,12 +99,7 @@ func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[
 		LeftOut:          onSkipped,
 		Merged: func(column string, values int, example [2]string) {
 			merged += values
-			advice := "; use the category exact(" + column + ") to keep the spellings separate"
-			if column == config.Label {
-				advice = ""
-			}
-			step.Notes.Notef("column %s: %d values have several spellings, such as %q and %q, which are merged%s",
-				column, values, example[0], example[1], advice)
+			noteMergedSpellings(step, column, values, example, column == config.Label)
 		},
 		Coarse: func(column string, resolution float64) {
 			isLabel := column == config.Label || slices.Contains(config.Labels, column)
@@ -190,6 +185,16 @@ func noteTrainingSet(step Step, parts dataloader.Parts, hasConstantLabel bool) {
 		step.Notes.Notef("the mean weight is %.3g, and weights scale the loss and its gradient; if training is slow or diverges, set 'weight: (%s) / %.3g'",
 			mean, train.Schema.Weight, mean)
 	}
+}
+
+// noteMergedSpellings warns that values of a column with several spellings count as one.
+func noteMergedSpellings(step Step, column string, values int, example [2]string, isLabel bool) {
+	advice := "; use the category exact(" + column + ") to keep the spellings separate"
+	if isLabel {
+		advice = ""
+	}
+	step.Notes.Notef("column %s: %d values have several spellings, such as %q and %q, which are merged%s",
+		column, values, example[0], example[1], advice)
 }
 
 // checkPrecision handles a column whose values float32 cannot distinguish. That is an error for a label, but a feature may
