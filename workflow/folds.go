@@ -63,11 +63,18 @@ func isFoldMetric(run *weirv1.Run, step *weirv1.Step) bool {
 	return hasFlowRule(run) && run.Around["each."+FoldVariable] != "" && operator.TraitsOf(step.Operator).Scores
 }
 
-// checkFolds reports a sweep that would treat a fold as a hyperparameter.
+// checkFolds reports a loop that would repeat one fold, or treat a fold as a hyperparameter.
 func checkFolds(step syntax.Field, p *syntax.Reporter) {
 	search, fold := step.Value.Get("search"), foldOfSplit(step.Value)
-	if search != nil && step.Value.Get("each").Get(FoldVariable) != nil {
+	variable := step.Value.Get("each").Get(FoldVariable)
+	if search != nil && variable != nil {
 		p.Report(search.At, "'search' can leave out folds, so the means of the candidates are not comparable; remove it to run every fold")
+	}
+	hasFolds := func(f syntax.Field) bool {
+		return operator.OfStep(f.Value).Splits && f.Value.Get("with").Get("folds") != nil
+	}
+	if variable != nil && fold == nil && slices.ContainsFunc(step.Value.Get("steps").FieldsOrNil(), hasFolds) {
+		p.Report(variable.At, "every run would get the same fold; write 'fold: ${each.%s}' in the split step", FoldVariable)
 	}
 	if fold != nil && step.Value.Get("best") != nil && step.Value.Get("each") != nil && fold.StringValue() != "${each."+FoldVariable+"}" {
 		p.Report(fold.At, "'best' would select the easiest fold; to rank by the mean over the folds, name this loop variable %q", FoldVariable)

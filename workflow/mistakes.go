@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-ml/weir/internal/text/lazyregexp"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow/internal/airflow"
 	"github.com/weir-ml/weir/workflow/internal/operator"
@@ -16,7 +17,9 @@ func (d *document) checkMistakes() {
 	for _, f := range d.root.Get("inputs").FieldsOrNil() {
 		checkTemplates(f.Value.Get("default"), d.Reporter)
 	}
+	checkGates(d.root, d.Reporter)
 	for _, step := range allSteps(d.root) {
+		checkGates(step.Value, d.Reporter)
 		checkBest(step, d.Reporter)
 		checkPruningOrder(step, d.Reporter)
 		checkFolds(step, d.Reporter)
@@ -48,6 +51,9 @@ func checkTemplates(n *syntax.Node, p *syntax.Reporter) {
 	}
 }
 
+// datasetPrefix matches the part of a script's metric that names its records, as in val_loss.
+var datasetPrefix = lazyregexp.New(`^(train|val|valid|validation|eval|dev|test)[_/]`)
+
 // checkBest reports a "best" that would select the worst run.
 func checkBest(step syntax.Field, p *syntax.Reporter) {
 	best := step.Value.Get("best")
@@ -58,8 +64,9 @@ func checkBest(step syntax.Field, p *syntax.Reporter) {
 	if inner := step.Value.Get("steps").Get(strings.TrimSuffix(output, ".score")); metric == "score" && operator.OfStep(inner).BuiltInLoop() {
 		metric = scoreOf(inner.Get("with"))
 	}
-	isLoss := slices.Contains([]string{"log_loss", "rmse", "mae", "loss", "perplexity", "calibration_error"}, metric)
-	isScore := slices.Contains([]string{"accuracy", "auc", "group_auc", "precision", "recall", "f1", "average_precision", "ndcg", "r2"}, metric)
+	metric = datasetPrefix().ReplaceAllString(metric, "")
+	isLoss := slices.Contains([]string{"log_loss", "mse", "rmse", "mae", "loss", "perplexity", "calibration_error"}, metric)
+	isScore := slices.Contains([]string{"accuracy", "acc", "auc", "group_auc", "precision", "recall", "f1", "average_precision", "ndcg", "r2"}, metric)
 	switch {
 	case order == bestHighest && isLoss:
 		p.Report(best.At, "'best' would select the worst run, because lower %s is better; write 'best: %s %s'", metric, bestLowest, output)

@@ -1419,6 +1419,7 @@ def replicate(
     transfer_precision: Literal["fp32", "bf16", "int8"] | None = None,
     instruction_set: Literal["avx512", "avx2", "portable"] | None = None,
     fork: ReplicateFork | None = None,
+    accept_lost_state: bool | None = None,
     **options: Unpack[Options],
 ) -> Replicate:
     """Run a training script that has its own training loop and data loading. The script runs once per replica, and weir.DistributedOptimizer or weir.kv() aggregates the replicas' updates on sharded parameter servers. After a failure, a restarted script resumes at the training step that the other replicas have reached. See docs/guides/custom-loops.md.
@@ -1442,6 +1443,7 @@ def replicate(
     transfer_precision: Precision of the gradients and parameter updates that cross the network, in both directions. 'bf16' halves the bytes, and 'int8' reduces them to a quarter. The optimizer keeps 32 bits, and embedding rows are sent in full. It changes the result, which remains deterministic and independent of the number of processes. Default: fp32.
     instruction_set: CPU instructions that PyTorch uses in a module, a custom loop or a reproducible command, which then runs only on nodes that have them. It changes the result, and takes precedence over the agent's WEIR_CPU. Default: avx2 where available; a command uses the best of its node.
     fork: The history of a forked job. 'weir run fork' writes it, so that the workflow alone reproduces the result.
+    accept_lost_state: Continue with a note instead of failing if a resumed loop has lost state, such as the position of a DataLoader. A retry that adds this setting keeps the checkpoint.
     """
     return _add(Replicate, "replicate", locals())
 

@@ -163,7 +163,7 @@ func TestRefitKeepsDecisionThreshold(t *testing.T) {
 		got, _ := c.run(`
   split: {operator: split, with: {data: "${inputs.data}", label: channel, validation: 0.2}}
   train: {operator: train, with: {data: "${steps.split.train}", model: {trees: {rounds: 5}}}}
-  threshold: {operator: decision_threshold, with: {data: "${steps.split.validation}", model: "${steps.train.model}", min_recall: 0.9}}
+  threshold: {operator: decision_threshold, with: {data: "${steps.split.validation}", model: "${steps.train.model}", min_recall: 0.9, positive: web}}
   evaluate: {operator: evaluate, with: {data: "${steps.split.test}", model: "${steps.threshold.model}"}}
   refit: {operator: train, with: {refit: "${steps.threshold.model}", data: "${steps.split.all}"}}
   export: {operator: export, with: {model: "${steps.refit.model}", name: channels}}`, map[string][]string{"data": costs(3)})
