@@ -955,7 +955,7 @@ export interface paths {
         get?: never;
         put?: never;
         post?: never;
-        /** Removes a user and all of the user's tokens. */
+        /** Removes a user, the user's tokens, and the join tokens that the user has created. */
         delete: operations["removePersonPERSON"];
         options?: never;
         head?: never;
@@ -2210,6 +2210,8 @@ export interface components {
         };
         /** @description Child is a parent run's record of one child run. */
         Child: {
+            /** @description In a loop with "best" and a variable "fold": a number from 1, shared by the runs that differ only in their fold. They are ranked together, by their mean score. Since log format 12. */
+            candidate?: number;
             /** @description The best finite value on the curve of the score, if the score is a metric of a command. Since log format 11, as is the next field. */
             curve_best?: number | string;
             /** @description The run's value of "each", as JSON. */
@@ -2744,7 +2746,7 @@ export interface components {
             change?: number;
             /** @description Deployment names, in request order. */
             names?: string[];
-            /** @description Consequences that the caller may not intend, such as serving a model to a team that it is not shared with. */
+            /** @description Consequences that the caller may not intend. */
             warnings?: string[];
             /** @description Code that the deployed versions imported when they were created, but do not contain. */
             working_copies?: components["schemas"]["WorkingCopy"][];
@@ -5236,6 +5238,8 @@ export interface components {
         RemovePersonResponse: {
             /** @description Ids of the join tokens that the user has created, which are still valid. */
             join_tokens?: string[];
+            /** @description Ids of the join tokens that the removal has revoked. */
+            revoked_join_tokens?: string[];
             /** @description Names of the schedules that the removal suspended. */
             suspended_schedules?: string[];
         };
@@ -9142,7 +9146,10 @@ export interface operations {
     };
     removePersonPERSON: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description Do not revoke the join tokens that the user has created, for example because machine images contain them. */
+                keep_join_tokens?: boolean;
+            };
             header?: never;
             path: {
                 /** @description User name. */
