@@ -148,7 +148,10 @@ func readCodeDir(ctx context.Context, name, path string, excluded []string, inpu
 	if total, _ := f.measure(); total > maxCodeBytes {
 		f.omitReplaceable(inputs)
 	}
-	return f, f.checkSize()
+	if err := f.checkSize(); err != nil {
+		return f, err
+	}
+	return f, f.checkSettings()
 }
 
 // isCompiled reports whether file is Python bytecode. Including it would invalidate the step cache whenever the code is

@@ -54,7 +54,7 @@ func (r *inputReport) completeDirectories(ctx context.Context, w *workflow.Workf
 		}
 		table := source.Select(name, request.Files)
 		err := addRemainingFiles(ctx, name, request)
-		_, isPrivate := errors.AsType[privateError](err)
+		isPrivate := errors.As(err, new(privateError)) || errors.As(err, new(settingsError))
 		switch {
 		case err != nil && (listed.err != nil || isPrivate || ctx.Err() != nil):
 			return fmt.Errorf("input %s: %w", input, err)

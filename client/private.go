@@ -165,9 +165,13 @@ func checkData(name string, paths []string) (kept []string, err error) {
 	}
 	finder := newPrivateFinder(root)
 	for _, file := range paths {
-		private, reason := finder.find(strings.Join(source.Relative(root, file), "/"))
+		relative := strings.Join(source.Relative(root, file), "/")
+		private, reason := finder.find(relative)
 		switch {
 		case reason == "":
+			if err := checkDataSettings(root, relative); err != nil {
+				return nil, err
+			}
 			kept = append(kept, file)
 		case private != "." && strings.Contains("/"+private, "/."):
 		case reason == code.Cluster:

@@ -84,10 +84,12 @@ func TestDataWithPrivateFilesIsRefused(t *testing.T) {
 	writeTree(t, dir, map[string]string{
 		"read.yaml": spec, "keys/a.csv": "x\n1\n", "keys/id": "-----BEGIN PRIVATE KEY-----",
 		"all/a.csv": "x\n1\n", "all/node/coordinator.json": "{}", "all/node/secret": "",
+		"conf/a.csv": "x\n1\n", "conf/db.yaml": "password: hunter22", "users/a.json": `{"password": "hunter22"}`,
 	})
 	for input, want := range map[string]string{
 		"keys": "keys/id is a credential file", "keys/*": "keys/id is a credential file", "all": "all/node is a data directory of Weir",
 		"all/node": "all/node is a data directory of Weir", "keys/id": "", "all/*.csv": "",
+		"conf": "db.yaml:1: the value of password", "users": "",
 	} {
 		_, err := Prepare(t.Context(), filepath.Join(dir, "read.yaml"), []string{"data=" + filepath.Join(dir, input)})
 		if (err == nil) != (want == "") || (err != nil && !strings.Contains(err.Error(), want)) {

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path, PurePosixPath
 from typing import Any
 
-from weir._client import private, symlinks
+from weir._client import private, settingsfiles, symlinks
 from weir.errors import Invalid
 
 MAX_CODE_BYTES = 64 << 20  # size limit of a command's code directory
@@ -56,6 +56,8 @@ def select(directory: Path, excluded: Collection[Path], inputs: Collection[Path]
     if sum(map(code.size_of, code.names)) > MAX_CODE_BYTES:
         _omit_replaceable(code, inputs)
     _check_size(code)
+    for name in code.names:
+        settingsfiles.check(directory, name)
     return code
 
 

@@ -7,10 +7,10 @@ import re
 from collections.abc import Iterable
 from pathlib import Path, PurePosixPath
 
+from weir._client import settingsfiles
 from weir.errors import Invalid
 
 CREDENTIAL, CLUSTER = "credential", "cluster"  # the reasons of an omitted path in the API
-MAX_CREDENTIAL_BYTES = 32 << 10  # Larger files are not searched.
 # The entries that together identify a directory of Weir.
 WEIR_DIRECTORIES = (
     ("cluster.json", "lock"),
@@ -23,11 +23,6 @@ WEIR_DIRECTORIES = (
     ("ports.json", "files"),
 )
 SEARCHED_EXTENSIONS = ("", ".pem", ".key", ".json", ".yaml", ".yml", ".txt", ".csv", ".ini", ".cfg", ".conf", ".token", ".secret")
-TOKEN = (
-    rb"hf_[A-Za-z0-9]{30,}|gh[pousr]_[A-Za-z0-9]{30,}|github_pat_\w{40,}|glpat-[\w-]{20,}|"
-    rb"sk-[A-Za-z0-9]{32,}|sk-(?:proj|ant|svcacct)-[\w-]{32,}|xox[bp]-[0-9]{8,}-[\w-]{20,}|AKIA[A-Z0-9]{16}|"
-    rb"[a-z2-7]{32}\.[a-z2-7]{8}\.[a-z2-7]{26}\b"
-)
 CREDENTIAL_PATH = re.compile(
     r"(^|/)(\.env(\.[^/]+)?|[._]netrc|\.pypirc|\.git-credentials|\.pgpass|\.s3cfg|\.boto|kaggle\.json|"
     r"\.docker/config\.json|[^/]+\.(p12|pfx)|(\.ssh|\.aws|\.azure|\.kube|\.gnupg|\.config/(gcloud|gh|weir))/.+)$"
@@ -36,7 +31,7 @@ TEMPLATE_PATH = re.compile(r"\.(example|sample|template|dist)$")
 CREDENTIAL_CONTENT = re.compile(
     rb'(?m)^-----BEGIN [A-Z ]*PRIVATE KEY|"private_key": *"-----BEGIN|"refresh_token": *"[^"]{20}|'
     rb"^ *client-key-data: *\S{20}|^(?i:aws_secret_access_key) *= *[\w/+]{20}|Access key ID,Secret access key|"
-    rb"\A\s*(?:" + TOKEN + rb')\S*\s*\Z|\A\{\s*"addresses":[^}]*"token": *"[^"]|"key": *"[^"]+",\s*"certificates":'
+    rb"\A\s*(?:" + settingsfiles.TOKEN.encode() + rb')\S*\s*\Z|\A\{\s*"addresses":[^}]*"token": *"[^"]|"key": *"[^"]+",\s*"certificates":'
 )
 SETTINGS_PATH = re.compile(
     r"(?i)(^|/)([^/]+\.env|\.envrc|\.npmrc|\.?(secrets?|credentials?)(\.(ya?ml|toml|json|ini|cfg|txt))?|"
@@ -79,7 +74,7 @@ class Finder:
         is_settings = bool(SETTINGS_PATH.search(name))
         is_searched = is_settings or path.name.startswith(".") or path.suffix in SEARCHED_EXTENSIONS
         try:
-            if not is_searched or path.stat().st_size > MAX_CREDENTIAL_BYTES:
+            if not is_searched or path.stat().st_size > settingsfiles.MAX_CREDENTIAL_BYTES:
                 return False
             content = path.read_bytes()
         except OSError:  # The upload reports the files that it cannot read.
@@ -100,8 +95,10 @@ def check_data(path: Path, files: Iterable[Path]) -> list[Path]:
     finder = Finder(root)
     kept = []
     for file in files:
-        private, reason = finder.find(file.relative_to(root).as_posix())
+        name = file.relative_to(root).as_posix()
+        private, reason = finder.find(name)
         if not reason:
+            settingsfiles.check_among_data(root, name)
             kept.append(file)
         elif private == "." or "/." not in f"/{private}":
             kind = "a credential file" if reason == CREDENTIAL else "a data directory of Weir"
