@@ -169,6 +169,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 		}
 		imports.addTo(&launch)
 		launch.Observe, stopMeter = r.meter.Track(spec, r.store, logger)
+		w.RecordOwnEntries()
 		proc, err = launcher.Start(launch)
 	}
 	if err != nil {

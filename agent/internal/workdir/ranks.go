@@ -29,6 +29,11 @@ var replicaTime = cas.ArchiveTime.Add(24 * time.Hour)
 // the outputs that have changed, with warnings. A rank also returns its uploads, under names that no output can have,
 // so that the garbage collector keeps them until the merge.
 func (m *Manager) CollectRank(ctx context.Context, spec *weirv1.TaskSpec, w *Dir) (values map[string]string, warnings []string, err error) {
+	if edition.Edition(spec.GetEdition()).Has(edition.KeptOutputs) {
+		if err := w.User.Do(w.keepParentFiles); err != nil {
+			return nil, nil, err
+		}
+	}
 	place := spec.GetGang()
 	if place.GetRank() == 0 {
 		values, err = m.Collect(ctx, spec, w)

@@ -54,6 +54,8 @@ type Dir struct {
 	rankFiles rankfiles.Policy
 	// initialStamps has the stamps of the files in Cwd before the command starts.
 	initialStamps map[string]fileStamp
+	// ownEntries are the names in Path before the command starts.
+	ownEntries []string
 	// staged has the local paths of the inputs that were copied from the blob store.
 	staged map[cas.File]string
 	// inPlace has the stamps of the inputs that the command reads where they were submitted.
