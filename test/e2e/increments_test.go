@@ -201,7 +201,7 @@ func (d *days) describe(t *testing.T, version string) dayVersion {
 	defer os.RemoveAll(dir)
 	d.outputOrFail(t, "model", "pull", version, dir)
 	v := dayVersion{files: make(map[string][sha256.Size]byte)}
-	v.predictions, _, _ = strings.Cut(d.outputOrFail(t, "predict", version, "--file", filepath.Join(d.root, "probe.csv")), "served by")
+	v.predictions = d.outputOrFail(t, "predict", version, "--file", filepath.Join(d.root, "probe.csv"))
 	entries, err := os.ReadDir(dir)
 	for _, entry := range entries {
 		content, readErr := os.ReadFile(filepath.Join(dir, entry.Name()))

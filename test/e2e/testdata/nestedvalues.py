@@ -109,9 +109,9 @@ request = urllib.request.Request(f"{gateway}/v2/models/nested/predict", json.dum
 with urllib.request.urlopen(request) as response:
     check([result["probabilities"]["b"] for result in json.load(response)["results"]], want)
 
-expected = cli("predict", "nested", *map(json.dumps, VALUES)).splitlines()[:-1]  # The last line names the version.
+expected = cli("predict", "nested", *map(json.dumps, VALUES)).splitlines()
 assert cli("predict", "nested", "--file", "data.jsonl").splitlines()[: len(expected)] == expected
-assert cli("predict", "nested", "--file", "other.parquet").splitlines()[:-1] == expected[:4]
+assert cli("predict", "nested", "--file", "other.parquet").splitlines() == expected[:4]
 refused = subprocess.run(["weir", "predict", "nested", "[1,"], capture_output=True, text=True, check=False)
 assert "chat is not valid JSON" in refused.stderr, refused
 example = next(line for line in shown.splitlines() if "weir predict" in line)

@@ -123,10 +123,10 @@ func (opts *predictOptions) run(cmd *cobra.Command, args []string) error {
 			}
 		}
 		if opts.top.Top > 0 {
-			return opts.predictTop(ctx, p, cmd.OutOrStdout())
+			return opts.predictTop(ctx, p, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		}
 		p.explain = opts.explain
-		return opts.source.predictAll(ctx, p, &predictionWriter{out: cmd.OutOrStdout(), format: opts.format})
+		return opts.source.predictAll(ctx, p, &predictionWriter{out: cmd.OutOrStdout(), notes: cmd.ErrOrStderr(), format: opts.format})
 	})
 }
 
@@ -240,7 +240,10 @@ func (s *recordSource) read(ctx context.Context, p *predictor, visit func(fields
 		open := func(context.Context, string) (dataloader.Input, error) {
 			return newStreamInput(strings.NewReader(strings.Join(s.values, "\n"))), nil
 		}
-		return dataloader.ReadRecordsWithJSON(ctx, open, "values", p.columns(), p.rawColumns(), p.jsonColumns(), true, warn, visit)
+		visitInOrder := func(fields []string, fieldError func(int, error) error) error {
+			return visit(fields, func(field int, err error) error { return fieldError(field, withInputOrder(err, p.columns())) })
+		}
+		return dataloader.ReadRecordsWithJSON(ctx, open, "values", p.columns(), p.rawColumns(), p.jsonColumns(), true, warn, visitInOrder)
 	}
 	reading := s.reading
 	reading.Inputs, reading.Verbatim = p.columns(), p.rawColumns()
@@ -249,6 +252,14 @@ func (s *recordSource) read(ctx context.Context, p *predictor, visit func(fields
 		return errors.New(cmdline.AsReadFlags(err.Error()))
 	}
 	return err
+}
+
+// withInputOrder adds the order of the inputs to the error of a command-line value. It is often not that of the training data.
+func withInputOrder(err error, columns []string) error {
+	if len(columns) < 2 {
+		return err
+	}
+	return fmt.Errorf("%w; the values must be in the order %s", err, humanize.Truncate(strings.Join(columns, ","), 200))
 }
 
 // open opens the input file. It shows read progress unless the predictions already go to a terminal.

@@ -87,7 +87,7 @@ func predictFile(t *testing.T, name, content string) ([]string, error) {
 	}
 	var out strings.Builder
 	source := recordSource{file: path, out: &out, progress: transfer.ReadProgress{Out: io.Discard}}
-	err := source.predictAll(t.Context(), newAdder(t), &predictionWriter{out: &out})
+	err := source.predictAll(t.Context(), newAdder(t), &predictionWriter{out: &out, notes: io.Discard})
 	return strings.Split(strings.TrimSpace(out.String()), "\n"), err
 }
 
@@ -103,7 +103,6 @@ func TestPredictFileCoversAllRecords(t *testing.T) {
 		fmt.Fprintf(&lines, `{"a": %d, "b": 0.5, "c": %q}`+"\n", i, strings.Repeat("x", i%3))
 		want = append(want, fmt.Sprint(float64(i)+0.5+float64(i%3)))
 	}
-	want = append(want, "served by version 1 of adder")
 	for name, content := range map[string]string{"bare.csv": bare.String(), "records": bare.String(), "table.csv": table.String(), "a.jsonl": lines.String()} {
 		if got, err := predictFile(t, name, content); err != nil || !slices.Equal(got, want) {
 			t.Errorf("%s: %d lines, %v; want %d", name, len(got), err, len(want))
@@ -145,7 +144,7 @@ func TestPredictRejectsInvalidRecords(t *testing.T) {
 		t.Fatal(err)
 	}
 	named := recordSource{values: []string{path}, out: io.Discard, progress: transfer.ReadProgress{Out: io.Discard}}
-	if err := named.predictAll(t.Context(), newAdder(t), &predictionWriter{out: io.Discard}); err == nil || !strings.Contains(err.Error(), "use --file "+path) {
+	if err := named.predictAll(t.Context(), newAdder(t), &predictionWriter{out: io.Discard, notes: io.Discard}); err == nil || !strings.Contains(err.Error(), "use --file "+path) {
 		t.Errorf("file name passed as values: got %v", err)
 	}
 	if got, err := predictFile(t, "a.csv", "a,b,c\n1,NA,NA\n"); err != nil || got[1] != "2" {
@@ -206,9 +205,13 @@ func TestPredictByModelVersion(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const want = "LABEL  SCORES\n1      [0.5,2]\nserved by version 7 of iris\n"
-	if err := q.predictAll(t.Context(), p, &predictionWriter{out: &out}); err != nil || out.String() != want {
+	const want = "LABEL  SCORES\n1      [0.5,2]\n"
+	var notes strings.Builder
+	if err := q.predictAll(t.Context(), p, &predictionWriter{out: &out, notes: &notes}); err != nil || out.String() != want {
 		t.Errorf("%v\n%s\nwant\n%s", err, &out, want)
+	}
+	if notes.String() != "served by version 7 of iris\n" {
+		t.Errorf("standard error has %q", &notes)
 	}
 	if _, err := newPredictor(t.Context(), client, "iris@9"); err == nil || err.Error() != "iris has no version 9" {
 		t.Errorf("an unknown version: %v", err)
@@ -222,7 +225,7 @@ func TestPredictReportsUnseenCategories(t *testing.T) {
 	const withUnseen = `{"model_name":"m","model_version":"1","parameters":{"unknown_share":0.5,"unknown_categories":"store, city"},"outputs":[{"name":"prediction","data":[1,2]}]}`
 	known := `{"model_name":"m","model_version":"1","outputs":[{"name":"prediction","data":[1,2,3,4,5,6]}]}`
 	var out strings.Builder
-	all := &predictionWriter{out: &out}
+	all := &predictionWriter{out: io.Discard, notes: &out}
 	for _, content := range []string{known, withUnseen, edit.First(withUnseen, "store, city", "city")} {
 		a, err := parsePredictions(200, []byte(content))
 		if err != nil {
@@ -235,7 +238,7 @@ func TestPredictReportsUnseenCategories(t *testing.T) {
 	if err := all.flush(); err != nil {
 		t.Fatal(err)
 	}
-	if !strings.Contains(out.String(), "\n20 % of the categorical values were not seen in training and carry no information; affected columns: city, store\n") {
+	if !strings.HasPrefix(out.String(), "20 % of the categorical values were not seen in training and carry no information; affected columns: city, store\n") {
 		t.Errorf("got\n%s", out.String())
 	}
 }
@@ -253,7 +256,7 @@ func TestPredictFileKeepsRawText(t *testing.T) {
 	p, out := newAdder(t), new(strings.Builder)
 	p.inputs[1].Parameters.Kind = model.KindRawText
 	source := recordSource{file: "-", stdin: strings.NewReader("a,b,c\n0,0,\"1,234.50\"\n"), out: out, progress: transfer.ReadProgress{Out: out}}
-	if err := source.predictAll(t.Context(), p, &predictionWriter{out: out}); err != nil || !strings.HasPrefix(out.String(), "PREDICTION\n8\n") {
+	if err := source.predictAll(t.Context(), p, &predictionWriter{out: out, notes: io.Discard}); err != nil || !strings.HasPrefix(out.String(), "PREDICTION\n8\n") {
 		t.Errorf("got %q, %v; want the length of the text as it is written, and no warning", out, err)
 	}
 }
@@ -261,7 +264,7 @@ func TestPredictFileKeepsRawText(t *testing.T) {
 func TestPredictRefusesJSONAsAnArgument(t *testing.T) {
 	for _, value := range []string{`{"a":1,"b":2,"c":"x"}`, ` [{"a":1,"b":2,"c":"x"}]`} {
 		source := recordSource{values: []string{value}, out: io.Discard, progress: transfer.ReadProgress{Out: io.Discard}}
-		if err := source.predictAll(t.Context(), newAdder(t), &predictionWriter{out: io.Discard}); err == nil || !strings.Contains(err.Error(), "got JSON") {
+		if err := source.predictAll(t.Context(), newAdder(t), &predictionWriter{out: io.Discard, notes: io.Discard}); err == nil || !strings.Contains(err.Error(), "got JSON") {
 			t.Errorf("%s: got %v", value, err)
 		}
 	}
@@ -278,7 +281,7 @@ func TestPredictFileTrimsStringsOnlyForANativeModel(t *testing.T) {
 		if err := json.Unmarshal(fmt.Appendf(nil, `{"verbatim": %t}`, isImported), &p.inputs[1].Parameters); err != nil {
 			t.Fatal(err)
 		}
-		if err := source.predictAll(t.Context(), p, &predictionWriter{out: &out}); err != nil || !strings.Contains(out.String(), want) {
+		if err := source.predictAll(t.Context(), p, &predictionWriter{out: &out, notes: io.Discard}); err != nil || !strings.Contains(out.String(), want) {
 			t.Errorf("imported %t: got %q, %v, want %s", isImported, &out, err, want)
 		}
 	}
@@ -307,5 +310,13 @@ func TestInvalidNumberHasOneErrorWithARemedy(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "\n") {
 			t.Errorf("%s: got %v, want one line with %q", value, err, want)
 		}
+	}
+}
+
+func TestPredictStatesTheOrderOfTheInputs(t *testing.T) {
+	source := recordSource{values: []string{"1,pro,2"}, out: io.Discard, progress: transfer.ReadProgress{Out: io.Discard}}
+	err := source.predictAll(t.Context(), newAdder(t), &predictionWriter{out: io.Discard, notes: io.Discard})
+	if err == nil || !strings.Contains(err.Error(), "in the order a,b,c") {
+		t.Errorf("got %v", err)
 	}
 }

@@ -177,6 +177,7 @@ func (p *Predictions) records() int {
 // predictionWriter prints predictions batch by batch as text, or accumulates them for a JSON or YAML document.
 type predictionWriter struct {
 	out      io.Writer
+	notes    io.Writer // receives the footer, so that out has only predictions
 	format   output.Format
 	all      Predictions
 	versions []string
@@ -277,15 +278,15 @@ func (w *predictionWriter) printOutputs(p *Predictions, isFirst bool) error {
 
 // flush writes the accumulated document, or the footer of text output.
 func (w *predictionWriter) flush() error {
-	return w.format.Write(w.out, &w.all, func(out io.Writer) error {
-		if err := w.all.unseenCategories.print(out); err != nil {
+	return w.format.Write(w.out, &w.all, func(io.Writer) error {
+		if err := w.all.unseenCategories.print(w.notes); err != nil {
 			return err
 		}
 		version := "version "
 		if len(w.versions) > 1 {
 			version = "versions "
 		}
-		return output.Printf(out, "served by %s%s of %s\n", version, w.all.ModelVersion, w.all.Model)
+		return output.Printf(w.notes, "served by %s%s of %s\n", version, w.all.ModelVersion, w.all.Model)
 	})
 }
 

@@ -41,7 +41,7 @@ type topItems struct {
 
 // predictTop prints the best items. For a model with a catalog, each record is a query, unless --by names the item's
 // column. Otherwise the records are the candidates of one request.
-func (opts *predictOptions) predictTop(ctx context.Context, p *predictor, out io.Writer) error {
+func (opts *predictOptions) predictTop(ctx context.Context, p *predictor, out, notes io.Writer) error {
 	limit, searches := maxCandidates, p.catalog != "" && opts.top.By == ""
 	if searches {
 		limit, p.keepsInputs = max(1, min(256, 100_000/opts.top.Top)), true
@@ -83,7 +83,7 @@ func (opts *predictOptions) predictTop(ctx context.Context, p *predictor, out io
 	if err != nil {
 		return err
 	}
-	return opts.format.Write(out, &all, all.print)
+	return opts.format.Write(out, &all, func(out io.Writer) error { return all.print(out, notes) })
 }
 
 // maxCandidates bounds the records of a request that cannot be divided.
@@ -117,13 +117,13 @@ func (t *topItems) add(code int, content []byte, sent, records int) error {
 	return nil
 }
 
-func (t *topItems) print(out io.Writer) error {
+func (t *topItems) print(out, notes io.Writer) error {
 	rows := [][]string{{"RECORD", "NAME", "SCORE"}}
 	for _, item := range t.Items {
 		rows = append(rows, []string{strconv.Itoa(item.Record), output.OneLine(item.Name), fmt.Sprintf("%.5g", item.Score)})
 	}
-	if err := cmp.Or(output.Table(out, rows), t.unseenCategories.print(out)); err != nil {
+	if err := cmp.Or(output.Table(out, rows), t.unseenCategories.print(notes)); err != nil {
 		return err
 	}
-	return output.Printf(out, "served by version %s of %s\n", t.ModelVersion, t.Model)
+	return output.Printf(notes, "served by version %s of %s\n", t.ModelVersion, t.Model)
 }
