@@ -7,6 +7,7 @@ import (
 
 	"github.com/weir-ml/weir/dataloader/internal/format/jsonl"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
+	"github.com/weir-ml/weir/internal/edition"
 )
 
 // A field may be missing from some records or whole files, and may first appear late.
@@ -90,4 +91,30 @@ func FuzzJSON(f *testing.F) {
 	f.Fuzz(func(t *testing.T, line string) {
 		checkRows(t, func() (*tabular.RowReader, error) { return jsonl.NewReader("fuzz", strings.NewReader(line)), nil })
 	})
+}
+
+func TestFileWithAColumnInAnotherCaseIsRefused(t *testing.T) {
+	const want = `b.jsonl: no record has the column "spend", only "Spend"`
+	first := writeFile(t, "a.jsonl", `{"spend": 1, "y": "a"}`+"\n"+`{"spend": 2, "y": "b"}`)
+	files := []File{first, writeFile(t, "b.jsonl", `{"Spend": 3, "y": "a"}`)}
+	read := func(source Source, columns ...string) error {
+		return source.Read(t.Context(), openFile, columns, func([]string, *Place) error { return nil })
+	}
+	if err := read(Source{Files: files}, "spend"); err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("Read: got %v, want %s", err, want)
+	}
+	imputed := Description{Edition: edition.Newest, Files: files, Label: "y", Holdout: 0.5, Missing: map[string]string{AllColumns: "mean"}}
+	if _, _, err := Describe(t.Context(), openFile, imputed); err == nil || !strings.Contains(err.Error(), "one spelling") {
+		t.Errorf("Describe: got %v", err)
+	}
+	both := []File{first, writeFile(t, "b.jsonl", `{"Spend": 3, "spend": 4}`+"\n"+`{"Spend": 5}`)}
+	for name, err := range map[string]error{
+		"unused column":   read(Source{Files: files}, "y"),
+		"two columns":     read(Source{Files: both}, "spend"),
+		"earlier edition": read(Source{Files: files, Edition: edition.CompleteTables - 1}, "spend"),
+	} {
+		if err != nil {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
 }

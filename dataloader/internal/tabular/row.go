@@ -22,6 +22,7 @@ type RowReader struct {
 	namedSource   NamedSource // source, if records name their columns
 	Values        []Value     // values of the current record, one per column
 	filledColumns []int       // columns that the current record has named
+	everFilled    []bool      // by column: whether any record has named it
 
 	// HasJSON is set by a source that calls FillJSON.
 	HasJSON bool
@@ -29,7 +30,7 @@ type RowReader struct {
 
 	vectors map[string][]int // column of each element, by vector name
 
-	// If Requested is set: the field names that match no column, and the columns that such a name matches except in
+	// The field names that match no column and, if Requested is set, the columns that such a name matches except in
 	// case.
 	unknownFields  map[string]bool
 	caseMismatches map[int]string
@@ -97,6 +98,9 @@ func (r *RowReader) advance() error {
 	if missing := len(r.Header) - len(r.Values); missing > 0 { // The caller has added columns.
 		r.Values = append(r.Values, make([]Value, missing)...)
 	}
+	if missing := len(r.Header) - len(r.everFilled); missing > 0 {
+		r.everFilled = append(r.everFilled, make([]bool, missing)...)
+	}
 	if err := r.namedSource.Decode(r); err != nil {
 		return r.Errorf(0, "%w", err)
 	}
@@ -106,7 +110,7 @@ func (r *RowReader) advance() error {
 // ReadRecord implements RecordReader.
 func (r *RowReader) ReadRecord(dst []float32) (label string, err error) {
 	if err := r.advance(); err != nil {
-		return "", err
+		return "", r.checkFieldCase(err, r.boundColumns())
 	}
 	for invalid, err := r.readNumbers(dst, 0); err != nil; invalid, err = r.readNumbers(dst, invalid+1) {
 		column := r.Features[invalid]
@@ -168,7 +172,7 @@ func (r *RowReader) readNumbers(dst []float32, first int) (invalid int, err erro
 func (r *RowReader) ReadStrings() ([]string, error) {
 	r.Collect = r.OpenEnded && r.Projection == nil
 	if err := r.advance(); err != nil {
-		return nil, err
+		return nil, r.checkFieldCase(err, slices.Concat(r.Projection, r.JSONProjection))
 	}
 	if len(r.caseMismatches) > 0 {
 		for column, requested := range r.Header {
@@ -235,13 +239,14 @@ func (r *RowReader) Find(column string) (index int, err error) {
 	column, index = strings.Clone(column), len(r.Header)
 	r.Header = append(r.Header, column)
 	r.Values = append(r.Values, Value{})
+	r.everFilled = append(r.everFilled, false)
 	return index, nil
 }
 
 // noteUnknownField checks whether an unknown field matches a requested column except in case. Records may omit columns,
 // so such a mismatch would otherwise be read silently as missing values.
 func (r *RowReader) noteUnknownField(name string) {
-	if r.Rules.Requested == nil || r.unknownFields[name] || len(r.unknownFields) == MaxColumns {
+	if (r.Rules.Requested == nil && !r.checksFieldCase()) || r.unknownFields[name] || len(r.unknownFields) == MaxColumns {
 		return
 	}
 	if r.unknownFields == nil {
@@ -250,6 +255,9 @@ func (r *RowReader) noteUnknownField(name string) {
 	}
 	name = strings.Clone(name)
 	r.unknownFields[name] = true
+	if r.Rules.Requested == nil {
+		return
+	}
 	for column, requested := range r.Header {
 		if strings.EqualFold(name, requested) {
 			r.caseMismatches[column] = name
@@ -273,6 +281,7 @@ func (r *RowReader) Fill(index int, v Value) error {
 	}
 	v.exact = r.Edition.Has(edition.EqualValues)
 	r.Values[index] = v
+	r.everFilled[index] = true
 	r.filledColumns = append(r.filledColumns, index)
 	return nil
 }
