@@ -73,6 +73,10 @@ func evaluatePredictions(ctx context.Context, step Step, config workflow.Evaluat
 	if s.categorical > 0 {
 		outputs["unknown_share"] = float64(s.unknown) / float64(s.categorical)
 	}
+	unknownShare, _ := outputs["unknown_share"].(float64) // A model without categories has none.
+	if err := s.checkCase(ctx, step, data, unknownShare); err != nil {
+		return nil, err
+	}
 	s.correctCalibration(outputs, s.collected)
 	if s.isPositiveAssumed {
 		outputs[workflow.AssumedPositiveOutput] = s.collected.Classes[1]

@@ -61,6 +61,13 @@ func largeModelAt(t *testing.T, store blob.Store, data dataloader.Dataset, versi
 		rows.Values[i] = float32(r.IntN(128)-64) / 256
 	}
 	rows.Values[len(rows.Values)-1] = float32(version)
+	return commitRows(t, store, m, trained, rows)
+}
+
+// commitRows writes the checkpoint of a model with the given embedding rows, and parameters of 0.
+func commitRows(t *testing.T, store blob.Store, m *model.Model, trained model.Trained, rows sparse.Rows) model.Trained {
+	t.Helper()
+	version := trained.Version
 	var digest sparse.Digest
 	var h sparse.Hasher
 	for i, key := range rows.Keys {

@@ -46,6 +46,7 @@ func runPredict(ctx context.Context, step Step, config workflow.PredictConfig) (
 		return nil, Permanent(errors.New("exclude: the setting applies only with 'top'; set 'top', or remove it"))
 	}
 	p := &predictPipeline{model: m, top: config.Top, info: m.Info(), passthrough: config.Columns, notes: step.Notes}
+	p.caseCheck = newCaseCheck(step, m)
 	p.gpus = int(step.Spec.GetResources().GetGpus())
 	if p.source, p.open, err = predictionSource(ctx, step, config, p.info); err != nil {
 		return nil, DataError(err)
@@ -78,6 +79,9 @@ func runPredict(ctx context.Context, step Step, config workflow.PredictConfig) (
 	}
 	scoring.Expect(ctx, m, source, p.open)
 	if err := p.run(ctx, output); err != nil {
+		return nil, err
+	}
+	if err := caseError(ctx, p.caseCheck); err != nil {
 		return nil, err
 	}
 	if output.encoder.Records == 0 {
@@ -165,6 +169,8 @@ type predictPipeline struct {
 	notes  *Notes
 	gpus   int
 	top    int // items per record, or 0
+	// caseCheck belongs to the goroutine that reads, until run returns.
+	caseCheck *scoring.CaseCheck
 	// passthrough lists the input columns that are copied to the output.
 	passthrough []string
 	copy        *dataloader.Copy
@@ -362,10 +368,20 @@ func (p *predictPipeline) readRecords(ctx context.Context, skip int, send func(*
 		return send(full)
 	}
 	index, size := 0, batchSize(p.info)
-	err := p.copy.Read(ctx, p.open, p.info.Columns(), func(fields []string, location *dataloader.Place) error {
+	inputs, checked := p.info.Columns(), p.caseCheck.Columns()
+	positions := make([]int, len(checked))
+	for i, name := range checked {
+		positions[i] = len(p.passthrough) + slices.Index(inputs, name)
+	}
+	values := make([]string, len(checked))
+	err := p.copy.Read(ctx, p.open, inputs, func(fields []string, location *dataloader.Place) error {
 		if index == 0 {
 			p.warnOfDurations(location.PandasTypes())
 		}
+		for i, position := range positions {
+			values[i] = fields[position]
+		}
+		p.caseCheck.Add(values)
 		index++
 		if index <= skip {
 			return nil

@@ -1,0 +1,166 @@
+package scoring
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/weir-ml/weir/model"
+)
+
+const (
+	// MinMiscasedShare is the share of the records from which a CaseCheck fails. Fewer are typos, which training data has too.
+	MinMiscasedShare = 0.05
+	// maxCountedValues bounds the distinct values that are counted per column.
+	maxCountedValues = 4096
+	// A CaseCheck counts each of the first denseRecords records, and then one in countStride, so that it costs little time.
+	// The stride is prime, because data is often periodic.
+	denseRecords, countStride = 4096, 31
+)
+
+// CaseCheck detects a column whose values a model knows only in another case, such as Pro for pro. A model stores only the
+// hashes of its values, so the check looks up the usual spellings of each unknown value. It is not safe for concurrent use.
+type CaseCheck struct {
+	predictor *model.Predictor
+	columns   []countedColumn
+	records   int
+}
+
+type countedColumn struct {
+	category model.Category
+	counts   map[string]int // the estimated number of records of each value
+}
+
+// NewCaseCheck returns the check for a model. It has no columns for an imported model, or for an embedding table on disk, where
+// an unexpected lookup would download all rows.
+func NewCaseCheck(m Model) *CaseCheck {
+	n, ok := m.(*native)
+	if !ok || n.predictor.Query != nil || streamedTables(n.predictor) != nil {
+		return new(CaseCheck)
+	}
+	p := n.predictor
+	c := &CaseCheck{predictor: p}
+	for _, category := range p.Categories {
+		if term := category.Terms[0]; len(category.Terms) == 1 && term.Function == "" && !term.IsList() {
+			c.columns = append(c.columns, countedColumn{category, make(map[string]int)})
+		}
+	}
+	return c
+}
+
+// Columns returns the names of the columns that are checked.
+func (c *CaseCheck) Columns() (names []string) {
+	for _, column := range c.columns {
+		names = append(names, column.category.Terms[0].Column)
+	}
+	return names
+}
+
+// Add counts a record, given the fields of c.Columns.
+func (c *CaseCheck) Add(fields []string) {
+	c.records++
+	weight := 1
+	if c.records > denseRecords {
+		if (c.records-denseRecords)%countStride != 0 {
+			return
+		}
+		weight = countStride
+	}
+	for i, column := range c.columns {
+		value := fields[i]
+		if column.counts[value] > 0 || len(column.counts) < maxCountedValues {
+			column.counts[strings.Clone(value)] += weight
+		}
+	}
+}
+
+// Mismatch returns the problem with the records so far, or nil. err reports a failed lookup.
+func (c *CaseCheck) Mismatch(ctx context.Context) (problem, err error) {
+	for _, column := range c.columns {
+		if problem, err = c.mismatchOf(ctx, column); problem != nil || err != nil {
+			return problem, err
+		}
+	}
+	return nil, nil
+}
+
+func (c *CaseCheck) mismatchOf(ctx context.Context, column countedColumn) (problem, err error) {
+	values := slices.SortedFunc(maps.Keys(column.counts), func(a, b string) int {
+		return cmp.Or(cmp.Compare(column.counts[b], column.counts[a]), cmp.Compare(a, b))
+	})
+	var spellings []string
+	for _, value := range values {
+		spellings = append(append(spellings, value), usualCases(value)...)
+	}
+	known, err := c.knownValues(ctx, column.category, spellings)
+	if err != nil {
+		return nil, err
+	}
+	var example string
+	numUnknown, numMiscased := 0, 0
+	for _, value := range values {
+		if known[value] {
+			continue
+		}
+		numUnknown += column.counts[value]
+		others := usualCases(value)
+		if i := slices.IndexFunc(others, func(other string) bool { return known[other] }); i >= 0 {
+			numMiscased += column.counts[value]
+			example = cmp.Or(example, fmt.Sprintf("%.60q where it was trained on %.60q", value, others[i]))
+		}
+	}
+	// Among case-sensitive IDs, a few new ones match by chance.
+	if 2*numMiscased <= numUnknown || float64(numMiscased) < MinMiscasedShare*float64(c.records) {
+		return nil, nil
+	}
+	return fmt.Errorf("column %s: the model knows the values of %.0f%% of the records only in another case, such as %s; "+
+		"values are case-sensitive, so spell them as in the training data", column.category.Terms[0].Column,
+		100*float64(numMiscased)/float64(c.records), example), nil
+}
+
+// knownValues returns those values of a category that have a row in one of the model's tables.
+func (c *CaseCheck) knownValues(ctx context.Context, category model.Category, values []string) (map[string]bool, error) {
+	p := c.predictor
+	binding, err := model.BindCategories([]model.Category{category}, func(string) (int, error) { return 0, nil })
+	if err != nil {
+		return nil, err
+	}
+	binding.UseMarkers(p.Markers, p.Bundle.Schema.Quantities)
+	var keys []uint64
+	for _, value := range values {
+		if keys, _, err = binding.Read(keys, []string{value}); err != nil {
+			return nil, err
+		}
+	}
+	known := make(map[string]bool)
+	for i, table := range p.Model.Tables() {
+		isUnknown := make([]bool, len(keys))
+		rows := make([]float32, len(keys)*table.Dimension)
+		if err := p.Bundle.TableAt(i).ReadRows(ctx, rows, keys, func(index int) { isUnknown[index] = true }); err != nil {
+			return nil, err
+		}
+		for j, value := range values {
+			known[value] = known[value] || !isUnknown[j]
+		}
+	}
+	return known, nil
+}
+
+// usualCases returns a value in lower case, in upper case, with a capital first letter, and with a capital in each word.
+func usualCases(value string) []string {
+	lower := strings.ToLower(value)
+	sentence, title := []rune(lower), []rune(lower)
+	for i, letter := range title {
+		if i == 0 {
+			sentence[i] = unicode.ToUpper(letter)
+		}
+		if i == 0 || !unicode.IsLetter(title[i-1]) {
+			title[i] = unicode.ToUpper(letter)
+		}
+	}
+	return []string{lower, strings.ToUpper(value), string(sentence), string(title)}
+}
