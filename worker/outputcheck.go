@@ -24,6 +24,9 @@ const (
 // verifyOutput reads the checkpoint that the job is about to output (H10). If that is damaged and is the latest one, the job
 // rolls back to the previous one, and the error is the cause of ctx.
 func (t *trainer) verifyOutput(ctx context.Context, key string, version uint64) error {
+	if key == "" {
+		return nil // The leader of a benchmark stores no manifest.
+	}
 	damage := t.readCheckpoint(ctx, key)
 	if !errors.Is(damage, checkpoint.ErrDamaged) && !errors.Is(damage, blob.ErrNotFound) {
 		return damage

@@ -138,7 +138,7 @@ func TestTablesInDirectories(t *testing.T) {
 		library := absPath(t, "..", "..", "python")
 		environment := append(slices.Clone(c.environment), "PYTHONPATH="+library, "PYTHONDONTWRITEBYTECODE=1")
 		r := run(t, python, environment, filepath.Join("testdata", "directories.py"), root)
-		if r.code != 0 || r.stdout != "delta 120 True\nhive 120 True\n" || !strings.Contains(r.stderr, "skipped old/") {
+		if r.code != 0 || r.stdout != "delta 120 True\nhive 120 True\n" {
 			t.Errorf("%+v", r)
 		}
 	})

@@ -188,7 +188,7 @@ func (g *gang) handleReport(r report) error {
 	}
 	if d := r.GetDigest(); d != nil {
 		return g.broadcast(&weirv1.TaskOrder{Order: &weirv1.TaskOrder_Checkpoint{Checkpoint: &weirv1.Checkpoint{
-			Training: d.GetTraining(), Lineage: d.GetLineage(), Version: d.GetVersion(), Manifest: "none", ModelDigest: d.GetModelDigest(),
+			Training: d.GetTraining(), Lineage: d.GetLineage(), Version: d.GetVersion(), ModelDigest: d.GetModelDigest(),
 		}}})
 	}
 	outputs := r.GetOutputs().GetOutputs()

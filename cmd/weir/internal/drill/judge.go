@@ -50,11 +50,18 @@ func (o *Observation) Duplicated() uint64 {
 	return o.Count.Counted - min(o.Count.Counted, o.Count.Made)
 }
 
-// Missed returns the faults of an injection that did not fire.
-func (o *Observation) Missed(in Injection) []Fault {
-	return slices.DeleteFunc(slices.Clone(in.Faults), func(f Fault) bool {
-		return slices.ContainsFunc(o.Hits, func(h Hit) bool { return h.Fault.Role == f.Role && h.Fault.Point == f.Point && h.Fault.Kind == f.Kind })
-	})
+// Match returns the faults of an injection that did not fire, and the hits that remain for other injections.
+func (in Injection) Match(hits []Hit) (missed []Fault, others []Hit) {
+	others = slices.Clone(hits)
+	for _, f := range in.Faults {
+		i := slices.IndexFunc(others, func(h Hit) bool { return h.Fault.Role == f.Role && h.Fault.Point == f.Point && h.Fault.Kind == f.Kind })
+		if i < 0 {
+			missed = append(missed, f)
+			continue
+		}
+		others = slices.Delete(others, i, i+1)
+	}
+	return missed, others
 }
 
 // Hit is a fault that fired.

@@ -182,12 +182,14 @@ func (r *runner) injectAll(ctx context.Context, result *drill.Result, injections
 			}
 			return nil
 		}
+		hits := job.observed.Hits
 		injections = slices.DeleteFunc(slices.Clone(injections), func(injection drill.Injection) bool {
 			name := &injection.Faults[0]
 			if !slices.ContainsFunc(injected, func(done drill.Injection) bool { return &done.Faults[0] == name }) {
 				return false
 			}
-			missed := job.observed.Missed(injection)
+			var missed []drill.Fault
+			missed, hits = injection.Match(hits)
 			if len(missed) > 0 && !retried[name] { // The job may have finished first, so retry once.
 				retried[name] = true
 				return false
