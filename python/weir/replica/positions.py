@@ -34,7 +34,7 @@ class PositionDetector:
     """
 
     def __init__(self) -> None:
-        kinds = _BaseDataLoaderIter | data.DataLoader | types.GeneratorType
+        kinds = (_BaseDataLoaderIter, data.DataLoader, types.GeneratorType)
         found = find.instances(lambda kind: issubclass(kind, kinds))
         self._samplers = [_sampler_of(item) for item in found if not isinstance(item, types.GeneratorType)]
         self._cursors = [_Cursor(item, item._num_yielded) for item in found if self._is_plain(item)]

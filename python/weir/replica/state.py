@@ -127,7 +127,7 @@ class State:
             "training": [module.training for module in self._modules],
             "writes": writes,
         }
-        state = {
+        state: dict[str, Any] = {
             "shared": dumps(shared),
             "has_grad": [tensor.grad is not None for tensor in self._trained],
             "exact": [member.tensor for member in self._exact],
