@@ -48,7 +48,7 @@ func TestPythonAndCLIGiveCommandsWholeDirectories(t *testing.T) {
 	}
 	wantReuse(false, "a deletion", "--from-run last -p data="+data)
 
-	l.file("data/more/test.csv", "y\n2\n")
+	l.file("data/test/part.csv", "y\n2\n")
 	l.runPython(t, interpreter, l.dir, "-c", "import weir; weir.Cluster().submit('read.yaml').wait()")
 	wantReuse(true, "the same files as in Python", spec+" --from-run last")
 

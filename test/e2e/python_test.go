@@ -84,7 +84,7 @@ func TestPythonSubmitMatchesCLI(t *testing.T) {
 	}
 
 	reporting := exec.CommandContext(t.Context(), python, "-c", submitReportingProgram, reportingSpec, strings.ReplaceAll(reportingProgram, "PACKAGE_PATH", path))
-	reporting.Env = program.Env
+	reporting.Dir, reporting.Env = t.TempDir(), program.Env
 	out, err = reporting.CombinedOutput()
 	if want := "{'fit.names': ['a'], 'fit.steps': 3} [{'step': 1, 'loss': 6}, {'step': 2, 'loss': 3}, {'step': 3, 'loss': 2}]\n"; err != nil || string(out) != want {
 		t.Errorf("%v\n%s\nwant\n%s", err, out, want)

@@ -6,6 +6,7 @@ import contextlib
 import functools
 import json
 import os
+import re
 import signal
 import sys
 import time
@@ -19,6 +20,10 @@ VARIABLE = "WEIR_JOURNAL"
 _POLL_SECONDS = 0.02
 _NOTICE_DELAY_SECONDS = 2
 _MAX_PATHS, _MAX_PATH_LENGTH = 5, 100  # The agent skips long lines.
+# In a pod, the work directory is also the home directory, where tools keep their settings and credentials.
+_CACHE = re.compile(
+    r"__pycache__|\.(\w+_)?cache|\.weir.*|\.(git|venv|local|config|nv|triton|cupy|deepspeed|keras|huggingface|aws|azure|ssh|kube|docker)"
+)
 
 
 class StepRange(TypedDict):
@@ -193,3 +198,10 @@ def log(text: str) -> None:
     """Write a line without `print`, which distributed scripts often replace on all ranks but the first."""
     sys.stdout.write(f"weir: {text}\n")
     sys.stdout.flush()
+
+
+def is_cache(directory: str) -> bool:
+    """Report whether the name of a directory shows that it belongs to a tool, and has no results of the script."""
+    if not plan().get("strict"):
+        return directory.startswith(".") or directory == "__pycache__"
+    return _CACHE.fullmatch(directory) is not None

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import contextlib
 import os
-import re
 import shutil
 import stat
 import time
@@ -21,10 +20,6 @@ from weir.reproducible.ranks import Ranks
 from weir.reproducible.storage.common import Storage
 
 _CLOCK_TICK_SECONDS = 0.01  # Two writes within this time may give a file the same stamp.
-# In a pod, the work directory is also the home directory, where tools keep their settings and credentials.
-_CACHE = re.compile(
-    r"__pycache__|\.(\w+_)?cache|\.weir.*|\.(git|venv|local|config|nv|triton|cupy|deepspeed|keras|huggingface|aws|azure|ssh|kube|docker)"
-)
 
 
 class Entry(NamedTuple):
@@ -108,7 +103,7 @@ class Outputs:
     def _walk(self) -> Iterator[tuple[str, os.stat_result]]:
         """Yield the entries below the directory, except caches and special files. It follows no link."""
         for parent, directories, files in os.walk(self._directory):
-            directories[:] = [name for name in directories if not is_cache(name)]
+            directories[:] = [name for name in directories if not agent.is_cache(name)]
             for path in (Path(parent, name) for name in directories + files):
                 with contextlib.suppress(FileNotFoundError):
                     status = path.lstat()
@@ -125,13 +120,6 @@ def restore_files(outputs: Outputs | None, saved: Saved, ranks: Ranks) -> list[s
             outputs.restore(saved, busy)
         ranks.barrier()
     return [name for name, entry in saved.items() if entry and str(agent.directory() / name) in busy]
-
-
-def is_cache(directory: str) -> bool:
-    """Report whether the name of a directory shows that it belongs to a tool, and has no results of the script."""
-    if not agent.plan().get("strict"):
-        return directory.startswith(".") or directory == "__pycache__"
-    return _CACHE.fullmatch(directory) is not None
 
 
 def _is_event_log(path: str) -> bool:

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from weir._task import randomness
-from weir.reproducible import agent, hooks, liveness, outputs
+from weir.reproducible import agent, hooks, liveness
 from weir.reproducible.audit import changes, compare, installed, values
 from weir.reproducible.audit.snapshot import Checksums, Walk
 from weir.reproducible.scopes import Scope
@@ -136,7 +136,7 @@ class Audit:
 
     def _written_files(self) -> Iterator[tuple[str, int]]:
         for parent, directories, files in os.walk(agent.directory()):
-            directories[:] = [name for name in directories if not outputs.is_cache(name)]
+            directories[:] = [name for name in directories if not agent.is_cache(name)]
             for path in (Path(parent, name) for name in files):
                 with contextlib.suppress(FileNotFoundError):
                     status = path.lstat()

@@ -44,4 +44,5 @@ for step in range(committed + 1, MAX_STEPS):
         break
 else:
     sys.exit("a fault did not arrive")
-Path("total.txt").write_text(repr(total))
+if is_first_rank:
+    Path("total.txt").write_text(repr(total))
