@@ -39,8 +39,12 @@ func TestChoosePositive(t *testing.T) {
 func TestWarmStartKeepsThePositiveClass(t *testing.T) {
 	const first, second, neither = model.FirstIsPositive, model.SecondIsPositive, model.NeitherIsPositive
 	for _, c := range []struct{ earlier, data, want model.Positive }{
-		{first, first, first}, {second, second, second}, {first, neither, first}, {neither, neither, neither},
-		{neither, first, second}, {neither, second, first}, // The data has the classes in the other order.
+		{first, first, first},
+		{second, second, second},
+		{first, neither, first},
+		{neither, neither, neither},
+		{neither, first, second},
+		{neither, second, first}, // The data has the classes in the other order.
 	} {
 		earlier := model.Schema{Label: "y", Classes: []string{"a", "b"}, Positive: c.earlier}
 		next, _, err := model.Schema{Label: "y", Classes: []string{"b", "a"}, Positive: c.data}.Continue(earlier)

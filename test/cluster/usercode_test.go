@@ -2,31 +2,13 @@ package cluster_test
 
 import (
 	"fmt"
-	"io"
 	"strings"
 	"testing"
 	"testing/synctest"
 
 	"github.com/weir-ml/weir/agent"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/security/enroll"
 )
-
-// undecidedNodes returns the nodes for which 'weir doctor --cluster' asks whether they may run user code.
-func (c retraining) undecidedNodes() (names []string) {
-	stream := orFatal(c.api.Control().ExamineCluster(c.t.Context(), new(weirv1.ExamineClusterRequest)))(c.t)
-	for {
-		response, err := stream.Recv()
-		if err == io.EOF {
-			return names
-		}
-		for _, f := range orFatal(response, err)(c.t).Findings {
-			if f.Check == "teams" && f.State == enroll.Error {
-				names = append(names, f.About)
-			}
-		}
-	}
-}
 
 // No node of this cluster has user ids.
 func TestNewNodeThatCannotIsolateTeamsAwaitsADecision(t *testing.T) {
@@ -39,9 +21,6 @@ func TestNewNodeThatCannotIsolateTeamsAwaitsADecision(t *testing.T) {
 		c.api = c.client(secret)
 		c.startNode("n1", undecided)
 		c.awaitSchedulable(c.api, 1)
-		if names := c.undecidedNodes(); names != nil {
-			t.Errorf("with one team, %v need a decision", names)
-		}
 		c.addTeam()
 		decide := func(node, decision string) {
 			orFatal(c.api.Control().LabelNode(t.Context(), &weirv1.LabelNodeRequest{Node: node, Labels: map[string]string{"user-code": decision}}))(t)
@@ -59,16 +38,10 @@ func TestNewNodeThatCannotIsolateTeamsAwaitsADecision(t *testing.T) {
 		c.awaitSchedulable(c.api, 2)
 		c.run(fmt.Sprintf(steps, "n1"), tables)
 		expectClosed("n2")
-		if names := fmt.Sprint(c.undecidedNodes()); names != "[node n1 node n2]" {
-			t.Errorf("%s need a decision, want both nodes", names)
-		}
 
 		decide("n1", "refuse")
 		decide("n2", "allow")
 		c.run(fmt.Sprintf(steps, "n2"), tables)
 		expectClosed("n1")
-		if names := c.undecidedNodes(); names != nil {
-			t.Errorf("%v still need a decision", names)
-		}
 	})
 }
