@@ -55,7 +55,7 @@ func TestNothingIsDecidedByAnAssumedClass(t *testing.T) {
 			gatedSteps,
 			ungated + "\n  sweep: {each: [1, 2], best: highest f1, operator: evaluate, with: " + scored + "}}",
 			edit.First(ungated, "ignore: [day]", "ignore: [day], group: cost") + "\n  compare: {operator: compare, with: " + scored + ", metric: mrr}}",
-			ungated + "\n  threshold: {operator: decision_threshold, with: " + scored + "}}",
+			edit.First(ungated, `train.model}", name`, `threshold.model}", name`) + "\n  threshold: {operator: decision_threshold, with: " + scored + "}}",
 		} {
 			if failure := c.fail(steps, payments(2)); !strings.Contains(failure, "depends on the positive class") {
 				t.Errorf("%s\nfails with %q", steps, failure)

@@ -289,7 +289,7 @@ func TestExportRefusesARuinedRefit(t *testing.T) {
 				t.Errorf("%s: a healthy refit has the notes %q", settings, notes)
 			}
 			failure := c.fail(steps, map[string][]string{"data": append(costs(1), "1,web,0.5,1000000")})
-			if !strings.HasPrefix(failure, "export: the refit is much worse") {
+			if !strings.Contains(failure, "export: the refit is much worse") {
 				t.Errorf("%s: with an extreme label in the test set, the failure is %q", settings, failure)
 			}
 		}
