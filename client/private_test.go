@@ -41,7 +41,7 @@ func TestBothClientsLeavePrivateFilesOutOfTheCode(t *testing.T) {
 	writeTree(t, dir, public)
 	for _, repository := range []string{dir, filepath.Join(dir, "nested")} {
 		if output, err := exec.CommandContext(t.Context(), "git", "init", "-q", repository).CombinedOutput(); err != nil {
-			t.Skipf("git init: %v: %s", err, output)
+			t.Fatalf("git init: %v: %s", err, output)
 		}
 	}
 	copied, warnings := uploadedCopy(t, dir)
