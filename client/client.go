@@ -533,7 +533,7 @@ func checkFormats(ctx context.Context, steps []*weirv1.Step, files []*weirv1.Inp
 					continue
 				}
 				if _, err := dataloader.FormatOf(f.GetPath()); err != nil {
-					if isParquet, _ := dataloader.IsParquet(ctx, open, f.GetPath()); !isParquet { // The error about the file name is more useful.
+					if err := dataloader.RequireParquet(ctx, open, f.GetPath()); err != nil {
 						return fmt.Errorf("step %s: data: %w", step.GetName(), err)
 					}
 				}

@@ -165,6 +165,11 @@ func (p *presenceCheck) countGaps(rows *tabular.RowReader, at *fieldLocator) {
 
 // add receives the next record of the file.
 func (p *presenceCheck) add(fields []string, at *fieldLocator) error {
+	for i, field := range fields {
+		if marked := at.markFloat(i, field); len(marked) > len(field) && !slices.Contains(p.verbatim, p.columns[i]) {
+			fields[i] = marked
+		}
+	}
 	rows := omittingReaderOf(at.reader)
 	if rows == nil {
 		return p.visit(fields, at.wrapError)

@@ -225,7 +225,7 @@ func TestInvalidCSVIsRejected(t *testing.T) {
 		{"decimal comma", "x;y\n1.234,5;a\n", `a.csv:2: column x: "1.234,5" is not a number; use a decimal point and no thousands separators, as in 1234.5`},
 		{"ragged record", "x,y\n1,a\n1,a,2\n", "a.csv:3: the record has 3 columns, but the header has 2"},
 		{"title", "Sales of 2024\nx,y\n1,a\n", "a.csv: the first line has one field, but a later line has 2; delete the lines above the header"},
-		{"open quote", "x,y\n1,\"a\n1,b\n", "a.csv:3:"},
+		{"open quote", "x,y\n1,\"a\n1,b\n", "a.csv:2: a quote opens a field"},
 		{"no such label", "x,Y\n1,a\n", `a.csv has no column "y" (did you mean "Y"? available: x, Y)`},
 		{"same name twice", "x,y,x\n1,a,2\n", `columns 1 and 3 are both named "x"`},
 		{"label only", "y\na\n", "a.csv has no feature"},

@@ -260,6 +260,9 @@ func openSplitter(ctx context.Context, open Opener, d Description, numericLabels
 	if s.unusable, err = s.findUnusable(ctx, open, files); err != nil {
 		return nil, err
 	}
+	if format == formatLibSVM && d.Edition.Has(edition.CheckedIndexes) {
+		requireIndexes(all[len(files):], trainedIndexes(s.discovered, false))
+	}
 	s.partitionDates = s.findPartitionDates(files)
 	s.files, err = s.attachBlocks(ctx, open, all)
 	return s, err
@@ -289,6 +292,9 @@ func split(ctx context.Context, open Opener, d Description, numericLabels bool) 
 		}
 	}
 	if err := s.readFiles(ctx, open, all, len(files)); err != nil {
+		return Parts{}, err
+	}
+	if err := s.checkTestFiles(files, testFiles); err != nil {
 		return Parts{}, err
 	}
 	if err := s.checkTestColumns(ctx, open, testFiles); err != nil {

@@ -55,7 +55,7 @@ func TestContentOverridesExtension(t *testing.T) {
 	want := load(t, d)
 	for name, content := range map[string][]byte{
 		"compressed.csv": gzipped(t, content), "plain.csv.gz": content, "zstd.csv": zstdCompress(t, content), "GZIP.CSV.GZ": gzipped(t, content), "A.TSV": content,
-		"parquet.csv": columns, "wide.csv": utf16Content, "bare.csv": utf16Content[2:], "mark.jsonl": append([]byte("\ufeff"), lines...), "lines.ndjson": gzipped(t, lines),
+		"parquet.csv": columns, "wide.csv": utf16Content, "mark.jsonl": append([]byte("\ufeff"), lines...), "lines.ndjson": gzipped(t, lines),
 	} {
 		path := filepath.Join(t.TempDir(), name)
 		if err := os.WriteFile(path, content, 0o600); err != nil {

@@ -175,7 +175,8 @@ func TestFileStylesYieldIdenticalTables(t *testing.T) {
 			content := w.csv(table)
 			if w.utf16 {
 				var err error
-				if content, err = unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM).NewEncoder().Bytes(content); err != nil {
+				content = bytes.TrimPrefix(content, []byte("\ufeff"))
+				if content, err = unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().Bytes(content); err != nil {
 					t.Fatal(err)
 				}
 			}

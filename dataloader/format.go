@@ -10,19 +10,21 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-ml/weir/dataloader/internal/dialect"
 	"github.com/weir-ml/weir/dataloader/internal/directory"
-	"github.com/weir-ml/weir/dataloader/internal/format/libsvm"
+	"github.com/weir-ml/weir/dataloader/internal/format/jsonl"
 	"github.com/weir-ml/weir/dataloader/internal/format/npy"
 	"github.com/weir-ml/weir/dataloader/internal/format/parquet"
 	"github.com/weir-ml/weir/dataloader/internal/format/tfrecord"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
+	"github.com/weir-ml/weir/internal/text/textfile"
 )
 
 // formats lists the supported file formats, in the order in which Endings names them. To add one, see CONTRIBUTING.md.
 var formats = []fileFormat{
 	{formatCSV, []string{".csv", ".tsv", ".txt"}, isTextual | hasHeader, (*input).openCSV},
 	{formatJSON, []string{".json", ".jsonl", ".ndjson"}, isTextual | headerless, (*input).openJSON},
-	{formatLibSVM, []string{".libsvm", ".svm"}, isTextual | headerless, openStream(libsvm.NewReader)},
+	{formatLibSVM, []string{".libsvm", ".svm"}, isTextual | headerless, (*input).openLibSVM},
 	{"tfrecord", []string{".tfrecord", ".tfrecords"}, headerless, openStream(tfrecord.NewReader)},
 	{"npy", []string{".npy"}, 0, openStream(npy.NewReader)},
 	{"npz", []string{".npz"}, randomAccess, (*input).openNPZ},
@@ -126,7 +128,38 @@ func FormatOf(path string) (string, error) {
 			return f.name, nil
 		}
 	}
-	return "", fmt.Errorf("%s: unknown file format; state it, as in read: {format: tsv}, or end the name in %s", baseName(path), Endings())
+	return "", errUnknownFormat(path, formatTSV)
+}
+
+func errUnknownFormat(path, example string) error {
+	return fmt.Errorf("%s: unknown file format; state it, as in read: {format: %s}, or end the name in %s", baseName(path), example, Endings())
+}
+
+// RequireParquet checks a file whose name indicates no format, which is read only if it is Parquet. The error proposes the format
+// that its content suggests.
+func RequireParquet(ctx context.Context, open Opener, path string) error {
+	file, err := open(ctx, path)
+	if err != nil {
+		return err
+	}
+	defer file.Close() // read only
+	_, head, err := decompress(baseName(path), file)
+	if err != nil && !errors.As(err, new(*tabular.EmptyFileError)) {
+		return err
+	}
+	text := textfile.Decode(string(head))
+	line, _, _ := strings.Cut(text, "\n")
+	switch {
+	case strings.HasPrefix(text, parquet.Magic):
+		return nil
+	case dialect.IsLibSVM(text):
+		return errUnknownFormat(path, formatLibSVM)
+	case strings.HasPrefix(text, "{") || jsonl.ArrayStart.Match(head):
+		return errUnknownFormat(path, formatJSON)
+	case text == "" || strings.Contains(line, "\t"):
+		return errUnknownFormat(path, formatTSV)
+	}
+	return errUnknownFormat(path, formatCSV)
 }
 
 // IsParquet reports whether a file begins like Parquet.

@@ -331,7 +331,7 @@ func (p *profiler) addRecords(ctx context.Context, r tabular.Reader) (indexes []
 		for i, text := range values {
 			p.columns[indexes[i]].add(text, func(err error) string { return r.WrapError(i, err).Error() })
 		}
-		if isTotal(values) {
+		if totalCaption(values...) != "" {
 			totals, lastTotal = totals+1, p.Records
 		}
 		p.sample(indexes, values)

@@ -134,7 +134,7 @@ func TestInspectTypeMismatches(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if p.Records != 2000 || p.Unreadable != 1 || !strings.Contains(p.Errors[0], "all values of the record are missing") {
+		if p.Records != 2000 || strings.Contains(fmt.Sprint(p.Errors), "all values of the record are missing") != (name == "a.jsonl") {
 			t.Errorf("%d valid and %d invalid records: %q", p.Records, p.Unreadable, p.Errors)
 		}
 		for i, want := range []Column{

@@ -131,6 +131,8 @@ func FuzzLibSVM(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, content string) {
-		checkRows(t, func() (*tabular.RowReader, error) { return libsvm.NewReader("fuzz", strings.NewReader(content)) })
+		checkRows(t, func() (*tabular.RowReader, error) {
+			return libsvm.NewReader("fuzz", strings.NewReader(content), nil), nil
+		})
 	})
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/weir-ml/weir/dataloader/internal/format/csv"
 	"github.com/weir-ml/weir/dataloader/internal/format/idx"
 	"github.com/weir-ml/weir/dataloader/internal/format/jsonl"
+	"github.com/weir-ml/weir/dataloader/internal/format/libsvm"
 	"github.com/weir-ml/weir/dataloader/internal/format/npy"
 	"github.com/weir-ml/weir/dataloader/internal/format/parquet"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
@@ -29,6 +30,14 @@ type payload struct {
 	stream  io.Reader     // raw bytes, for the other formats
 	content *bufio.Reader // stream, decompressed
 	head    []byte        // the first bytes of content
+}
+
+// reader returns the bytes of the table, after decompression.
+func (p payload) reader() io.Reader {
+	if p.format.has(randomAccess) {
+		return io.NewSectionReader(p.file, 0, p.file.Size())
+	}
+	return p.content
 }
 
 // unzip opens the table in a ZIP archive.
@@ -73,25 +82,30 @@ func inBlocks(r tabular.RecordReader, err error) (tabular.Reader, error) {
 	return &tabular.BlockReader{RecordReader: r}, err
 }
 
-// openStream returns the open function of a row format that needs nothing but the decompressed content of a file.
+// openStream returns the open function of a binary format that needs nothing but the decompressed content of a file.
 func openStream(newReader func(name string, content io.Reader) (*tabular.RowReader, error)) func(*input, payload) (tabular.Reader, error) {
-	return func(in *input, p payload) (tabular.Reader, error) {
-		if p.format.has(isTextual) {
-			return inBlocks(newReader(p.name, in.DecodeText(p.content)))
-		}
+	return func(_ *input, p payload) (tabular.Reader, error) {
 		return inBlocks(newReader(p.name, p.content))
 	}
 }
 
 func (in *input) openCSV(p payload) (tabular.Reader, error) {
-	return in.openDelimited(p.name, tabular.ToUTF8(p.content), false)
+	return in.openDelimited(p.name, in.text(p), false)
 }
 
 func (in *input) openJSON(p payload) (tabular.Reader, error) {
 	if hasExtension(p.name, ".json") || (in.Edition.Has(edition.SniffedFiles) && jsonl.ArrayStart.Match(p.head)) {
-		return inBlocks(jsonl.NewArrayReader(p.name, tabular.ToUTF8(p.content)), nil)
+		return inBlocks(jsonl.NewArrayReader(p.name, in.text(p)), nil)
 	}
-	return inBlocks(jsonl.NewReader(p.name, in.DecodeText(p.content)), nil)
+	return inBlocks(jsonl.NewReader(p.name, in.lines(p)), nil)
+}
+
+func (in *input) openLibSVM(p payload) (tabular.Reader, error) {
+	indexes := in.options.Indexes
+	if in.sample != nil {
+		indexes = in.sample.trainedIndexes()
+	}
+	return inBlocks(libsvm.NewReader(p.name, in.lines(p), indexes), nil)
 }
 
 func (*input) openNPZ(p payload) (tabular.Reader, error) {
@@ -108,7 +122,7 @@ func (in *input) openSheet(p payload) (tabular.Reader, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", p.name, err)
 	}
-	if in.sample != nil && sheet.Alike != nil && !in.sample.SkipsSheets {
+	if in.sample != nil && sheet.Alike != nil && in.sample.edition().Has(edition.CompleteTables) {
 		return nil, fmt.Errorf("%s: the sheets %q have the same header as %q, but only one sheet is read, so the table would lack their records; "+
 			"save each sheet as a file in one directory, or select one with read: {sheet: NAME}", p.name, sheet.Alike, sheet.Name)
 	}

@@ -5,7 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
+
+	"github.com/weir-ml/weir/dataloader/internal/tabular"
+	"github.com/weir-ml/weir/internal/text/lazyregexp"
 )
 
 // ReadOptions is the setting "read" of the operators that read tables. Prepare infers whatever is not set.
@@ -16,15 +20,36 @@ type ReadOptions struct {
 	// so setting either field implies the other.
 	Decimal   string `json:"decimal,omitempty"`
 	Thousands string `json:"thousands,omitempty"`
-	// Separator is the character between fields, or "tab".
+	// Separator is the text between fields, which may be written with escapes such as \x01, or "tab", or "space" for any number of spaces.
 	Separator string `json:"separator,omitempty"`
+	// Quote is "none" if quotes are ordinary characters, or "double" if they certainly enclose fields.
+	Quote string `json:"quote,omitempty"`
 	// SkipRows is the number of lines above the header.
 	SkipRows *int `json:"skip_rows,omitempty"`
 	// Sheet names a sheet of an Excel workbook.
 	Sheet string `json:"sheet,omitempty"`
+	// DuplicateFiles is "keep" to read files with equal content several times, or "skip".
+	DuplicateFiles string `json:"duplicate_files,omitempty"`
 }
 
-// Separators are the values of ReadOptions.Separator.
+const keepDuplicates = "keep"
+
+// SeparatorPattern matches the values of ReadOptions.Separator, and SeparatorForm describes them. It excludes letters, which are
+// rather a name, such as "comma", or a regular expression.
+const (
+	SeparatorPattern = `^(tab|space|\\t|\\x[01][0-9a-fA-F]|\\0[0-3][0-7]|[^A-Za-z0-9"\r\n]{1,8})$`
+	SeparatorForm    = `tab, space, or up to 8 characters other than letters, digits and quotes, such as "::" or "\x01"`
+)
+
+var separatorPattern = lazyregexp.New(SeparatorPattern)
+
+// Quotes are the values of ReadOptions.Quote.
+func Quotes() []string { return []string{tabular.QuoteDouble, tabular.QuoteNone} }
+
+// DuplicatePolicies are the values of ReadOptions.DuplicateFiles.
+func DuplicatePolicies() []string { return []string{"skip", keepDuplicates} }
+
+// Separators are the values of ReadOptions.Separator before edition.AnySeparator.
 func Separators() []string { return []string{",", ";", "|", "tab"} }
 
 // Validate reports the first invalid option.
@@ -37,8 +62,12 @@ func (o ReadOptions) Validate() error {
 		return errors.New(`'decimal' and 'thousands' must be "." or ","`)
 	case o.Decimal != "" && o.Decimal == o.Thousands:
 		return fmt.Errorf("'decimal' and 'thousands' are both %q; set only one of them", o.Decimal)
-	case o.Separator != "" && !slices.Contains(Separators(), o.Separator):
-		return fmt.Errorf("'separator' must be one of %q", Separators())
+	case o.Separator != "" && (!separatorPattern().MatchString(o.Separator) || strings.ContainsAny(o.separator(), "\r\n")):
+		return fmt.Errorf("'separator' must be %s; got %q", SeparatorForm, o.Separator)
+	case o.Quote != "" && !slices.Contains(Quotes(), o.Quote):
+		return fmt.Errorf("'quote' must be %s, got %q", strings.Join(Quotes(), " or "), o.Quote)
+	case o.DuplicateFiles != "" && !slices.Contains(DuplicatePolicies(), o.DuplicateFiles):
+		return fmt.Errorf("'duplicate_files' must be %s, got %q", strings.Join(DuplicatePolicies(), " or "), o.DuplicateFiles)
 	case o.SkipRows != nil && *o.SkipRows < 0:
 		return fmt.Errorf("'skip_rows' must be at least 0, got %d", *o.SkipRows)
 	}
@@ -54,7 +83,9 @@ func (o ReadOptions) checkApplicable(name, format string) error {
 		return fmt.Errorf("%s: read.sheet applies only to .xlsx files; remove it", name)
 	case o.Separator != "" && format != formatCSV:
 		return fmt.Errorf("%s: read.separator applies only to CSV files; remove it", name)
-	case o != ReadOptions{Format: o.Format} && format != formatCSV && format != formatXLSX:
+	case o.Quote != "" && format != formatCSV:
+		return fmt.Errorf("%s: read.quote applies only to CSV files; remove it", name)
+	case o != ReadOptions{Format: o.Format, DuplicateFiles: o.DuplicateFiles} && format != formatCSV && format != formatXLSX:
 		return fmt.Errorf("%s: the 'read' setting applies only to CSV and .xlsx files, except for read.format; remove it", name)
 	}
 	return nil
@@ -68,6 +99,12 @@ func (o ReadOptions) decimalMark() byte {
 func (o ReadOptions) separator() string {
 	if o.Separator == "tab" || (o.Separator == "" && o.Format == formatTSV) {
 		return "\t"
+	}
+	if o.Separator == "space" {
+		return " "
+	}
+	if unescaped, err := strconv.Unquote(`"` + o.Separator + `"`); err == nil {
+		return unescaped
 	}
 	return o.Separator
 }

@@ -30,10 +30,15 @@ type Preparation struct {
 	// need them; see recall. Inputs names columns of that model, by which a header line is recognized.
 	Trained *model.ReadSettings
 	Inputs  []string
-	// KeepsTotals reads a row of totals as a record, as before edition.CheckedLines.
-	KeepsTotals bool
-	// SkipsSheets reads a workbook's first sheet even if others have the same header, as before edition.CompleteTables.
-	SkipsSheets bool
+	// Edition selects the rules. The default is the newest edition.
+	Edition edition.Edition
+}
+
+func (p Preparation) edition() edition.Edition { return cmp.Or(p.Edition, edition.Newest) }
+
+// rules returns the rules for sampling a file. The editions before 8 sample as that one does.
+func (p Preparation) rules() tabular.Rules {
+	return tabular.Rules{Edition: max(p.edition(), edition.StatedFormats), GivenHeader: p.Header}
 }
 
 // Prepare samples the start of each file and returns the files, in reading order, with the options that they need: title
@@ -50,10 +55,17 @@ func (p Preparation) PrepareWithHeader(ctx context.Context, open Opener, files [
 	if err := p.Validate(); err != nil {
 		return nil, nil, nil, fmt.Errorf("read: %w", err)
 	}
+	if p.Separator != "" && !slices.Contains(Separators(), p.Separator) && !p.edition().Has(edition.AnySeparator) {
+		return nil, nil, nil, fmt.Errorf("read: the separator %q requires Weir edition %d; upgrade all nodes", p.Separator, edition.AnySeparator)
+	}
 	if files, err = sortFiles(files, edition.Newest); err != nil {
 		return nil, nil, nil, err
 	}
-	samples, log := make([]fileSample, len(files)), new(noteLog)
+	log := new(noteLog)
+	if files, err = p.dropCopies(ctx, open, files, log); err != nil {
+		return nil, nil, nil, err
+	}
+	samples := make([]fileSample, len(files))
 	settings, header, err := p.recallAll(ctx, open, files, log)
 	if err != nil {
 		return nil, nil, nil, err
@@ -83,7 +95,7 @@ func (p Preparation) PrepareWithHeader(ctx context.Context, open Opener, files [
 		options := samples[i].options
 		options.Schema, files[i].Options = nil, nil
 		if samples[i].mayHaveTotals {
-			if options.FooterLine, err = samples[i].findTotals(ctx, open, files[i].Path, options); err != nil {
+			if options.TotalLines, err = samples[i].findTotals(ctx, open, files[i].Path, options); err != nil {
 				return nil, nil, nil, err
 			}
 		}
@@ -111,7 +123,7 @@ type fileSample struct {
 	options    FileOptions
 	header     []string                  // nil for an empty file, and for formats without a header
 	durations  map[string]*datatype.Type // see durationsOf
-	separator  byte
+	separator  string
 	columns    []dialect.Column // set for text files
 	log        *noteLog
 	numSampled int  // number of records added to columns
@@ -124,15 +136,15 @@ type fileSample struct {
 func (s *fileSample) read(ctx context.Context, open Opener, f File, hasSiblings bool) error {
 	format, err := f.format()
 	if err != nil {
-		if isParquet, openErr := IsParquet(ctx, open, f.Path); !isParquet {
-			return fmt.Errorf("data: %w", cmp.Or(openErr, err))
+		if err := RequireParquet(ctx, open, f.Path); err != nil {
+			return fmt.Errorf("data: %w", err)
 		}
 		format, s.options.Format = formatParquet, formatParquet
 	}
 	needsHeader := format == formatParquet && (hasSiblings || s.options.Schema != nil)
 	if format == formatCSV || format == formatXLSX || format == formatZip || needsHeader {
 		s.options.Sheet = s.Sheet
-		in, err := s.open(ctx, open, f.Path, tabular.Rules{Edition: edition.Newest, GivenHeader: s.Header})
+		in, err := s.open(ctx, open, f.Path, s.rules())
 		if err != nil {
 			return err
 		}
@@ -148,10 +160,13 @@ func (s *fileSample) read(ctx context.Context, open Opener, f File, hasSiblings 
 			s.header = slices.Clone(r.Columns().Header)
 			s.durations = durationsOf(r)
 		}
-		s.mayHaveTotals = !s.KeepsTotals && s.options.FooterLine == 0 && mayEndInTotals(in, r, format)
-		if s.budget != nil && s.columns != nil && s.separator != ',' {
+		s.mayHaveTotals = s.edition().Has(edition.CheckedLines) && s.options.TotalLines == nil && mayEndInTotals(in, r, format)
+		if s.budget != nil && s.columns != nil && s.separator != "," {
 			s.searchMark(ctx, r)
 		}
+	}
+	if format == formatLibSVM && s.edition().Has(edition.CheckedIndexes) {
+		s.options.Indexes = s.trainedIndexes()
 	}
 	if s.options.Constants != nil && format != formatJSON && !formatNamed(format).has(hasHeader) {
 		s.log.add("%s: key=value directories are not read as columns for the format %s; store the values in the files", s.name, format)
@@ -235,36 +250,17 @@ func (s *fileSample) sniff(name string, text io.Reader, rules tabular.Rules) io.
 	if err == nil {
 		head = head[:strings.LastIndexByte(head, '\n')+1]
 	}
-	markers, candidates := rules.MissingMarkers(), dialect.Separators
+	markers := rules.MissingMarkers()
 	missing := func(value string) bool { return markers.Missing(value, true) }
-	o.Separator = s.ReadOptions.separator()
-	if rules.IsSheet {
-		o.Separator = ","
-	}
-	if declared := dialect.Declared(head); declared != 0 && !rules.IsSheet {
-		o.SkipLines = 1
-		if o.Separator == "" {
-			o.Separator = string(declared)
-		}
-	}
-	candidates = cmp.Or(o.Separator, candidates)
-	if s.SkipRows != nil {
-		o.SkipLines = max(o.SkipLines, *s.SkipRows)
-	} else if rules.GivenHeader == nil {
-		rest, _ := io.ReadAll(csv.Preprocess(strings.NewReader(head), o)) // Reading from memory cannot fail.
-		if skip, separator := dialect.FindHeader(string(rest), candidates, missing); skip > 0 {
-			o.SkipLines, o.Separator = skip, string(separator)
-			s.log.add("%s: line %d is read as the header, and the lines above it are skipped; if that is wrong, set read: {skip_rows: N}", name, skip+1)
-		}
-	}
+	s.findLayout(name, head, rules, missing)
 	rules.Note = nil // The full pass reports the same notes.
-	r, err := csv.NewReader(name, strings.NewReader(head), rules, FileOptions{Separator: o.Separator, SkipLines: o.SkipLines})
+	r, err := csv.NewReader(name, strings.NewReader(head), rules, FileOptions{Separator: o.Separator, Quote: o.Quote, SkipLines: o.SkipLines})
 	if err != nil || (rules.IsSheet && s.decimalMark() == 0) { // The full pass reports the error. A sheet's numbers need no inference.
 		return buffered
 	}
 	r.Edition, s.separator, s.header, s.columns = rules.Edition, r.Separator(), r.Header, make([]dialect.Column, len(r.Header))
 	for i := range s.columns {
-		s.columns[i].Separator = s.separator
+		s.columns[i].Separator = s.separator[0]
 	}
 	for ; s.numSampled < sampleRecords; s.numSampled++ {
 		fields, err := r.ReadStrings()
@@ -279,6 +275,38 @@ func (s *fileSample) sniff(name string, text io.Reader, rules tabular.Rules) io.
 		}
 	}
 	return buffered
+}
+
+// findLayout sets the options for the separator, the quotes and the title rows of a file that starts with head.
+func (s *fileSample) findLayout(name, head string, rules tabular.Rules, missing func(string) bool) {
+	o := &s.options
+	o.Separator, o.Quote = s.ReadOptions.separator(), s.Quote
+	if rules.IsSheet {
+		o.Separator, o.Quote = ",", ""
+	}
+	if declared := dialect.Declared(head); declared != 0 && !rules.IsSheet {
+		o.SkipLines = 1
+		o.Separator = cmp.Or(o.Separator, string(declared))
+	}
+	if s.SkipRows != nil {
+		o.SkipLines = max(o.SkipLines, *s.SkipRows)
+	}
+	isOneColumn := len(rules.Requested) == 1 || len(s.Inputs) == 1 // Any text may then be one value.
+	if o.Separator == "" && rules.Edition.Has(edition.AnySeparator) {
+		rare := csv.FindRareSeparator(head, len(rules.GivenHeader), FileOptions{Quote: o.Quote, SkipLines: o.SkipLines})
+		if !isOneColumn || rare != " " {
+			o.Separator = rare
+		}
+	}
+	// Title rows come from spreadsheets, which quote, and separate by one character.
+	if s.SkipRows != nil || rules.GivenHeader != nil || len(o.Separator) > 1 || o.Separator == " " || o.Quote == tabular.QuoteNone {
+		return
+	}
+	rest, _ := io.ReadAll(csv.Preprocess(strings.NewReader(head), o)) // Reading from memory cannot fail.
+	if skip, separator := dialect.FindHeader(string(rest), cmp.Or(o.Separator, dialect.Separators), missing); skip > 0 {
+		o.SkipLines, o.Separator = skip, string(separator)
+		s.log.add("%s: line %d is read as the header, and the lines above it are skipped; if that is wrong, set read: {skip_rows: N}", name, skip+1)
+	}
 }
 
 // chooseMarks decides which columns have their numbers rewritten. A file without evidence follows the rest of the table.
@@ -329,7 +357,7 @@ func (s *fileSample) chooseMarks(table dialect.Evidence) {
 		s.log.add(`%s: %s read with a decimal point, but a value such as %s is ambiguous; `+
 			`set read: {decimal: ","} if 1.234 means 1234, or read: {decimal: "."} if it is a decimal number`,
 			s.name, columnsAre(ambiguous), tabular.Excerpt(example))
-	case ambiguous == nil && isUnknown && s.separator == ';':
+	case ambiguous == nil && isUnknown && s.separator == ";":
 		s.log.add(`%s: the first %d MiB of the table do not reveal the decimal separator, so a later value such as 1.234 is read as a decimal number; `+
 			`set read: {decimal: ","} if it means 1234, or else read: {decimal: "."}`, s.name, searchBytes>>20)
 	case ambiguous != nil:

@@ -49,6 +49,8 @@ func TestARowOfTotalsIsNoRecord(t *testing.T) {
 		{"a.csv.gz", "a,1\nb,2\nTotal,3\n", 2, "line 4 holds the totals"},
 		{"a.csv", long + fmt.Sprintln("Total,", sampleBytes), sampleBytes, "holds the totals"},
 		{"a.csv", "a,1\nb,2\nTotal,7\n", 3, "looks like a total"}, // Total is also a chain of gas stations.
+		{"a.csv", "a,1\nb,2\nTotal,3\nname,x\nc,4\nTotal,4\nGrand total,7\n", 3, "3 lines, starting with line 4"},
+		{"a.csv", "all,5\nb,2\nTotal,7\n", 2, "line 4 holds the totals"},
 		{"a.csv", "Total,1\na,2\nTotal,3\n", 3, ""},
 		{"a.csv", "a,1\nb,2\nTotal,3\nc,4\n", 4, ""},
 		{"a.csv", "a,1\nb,2\nc,3\n", 3, ""},
@@ -68,8 +70,8 @@ func TestSplitLeavesOutARowOfTotals(t *testing.T) {
 	useSmallBlocks(t)
 	const records = 500
 	file := writeFile(t, "a.csv", "shop,visits,sales\n"+strings.Repeat("a,1,2\nb,3,4\n", records/2)+"Total,1000,1500\n")
-	for keeps, want := range map[bool]int{false: records, true: records + 1} {
-		files, _, err := Preparation{KeepsTotals: keeps}.Prepare(t.Context(), openFile, []File{file})
+	for e, want := range map[edition.Edition]int{edition.Newest: records, edition.CheckedLines - 1: records + 1} {
+		files, _, err := Preparation{Edition: e}.Prepare(t.Context(), openFile, []File{file})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-ml/weir/dataloader/internal/datatype"
+	"github.com/weir-ml/weir/dataloader/internal/format/parquet"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
@@ -82,7 +84,7 @@ func ReadRecordsWithNotes(ctx context.Context, open Opener, path string, columns
 func ReadRecordsWithJSON(ctx context.Context, open Opener, path string, columns, verbatim, asJSON []string, bare bool, note func(string),
 	visit func(fields []string, wrapError func(field int, err error) error) error,
 ) error {
-	r := tabular.Rules{Edition: edition.Newest, Requested: columns, Note: note, Verbatim: verbatim, JSON: asJSON}
+	r := tabular.Rules{Edition: edition.Newest, Requested: columns, Note: note, Verbatim: verbatim, JSON: asJSON, KeepsBlankRows: true}
 	if bare {
 		r.GivenHeader = columns
 	}
@@ -125,7 +127,9 @@ func (p Preparation) ReadRecords(ctx context.Context, open Opener, path string, 
 		return err
 	}
 	s := fileSample{Preparation: p, name: baseName(path), options: f.options(), log: log}
-	rules := tabular.Rules{Edition: edition.Newest, GivenHeader: p.Header, Requested: p.Inputs, Note: note, Verbatim: p.Verbatim, JSON: asJSON}
+	rules := p.rules()
+	rules.Requested, rules.Note, rules.Verbatim, rules.JSON = p.Inputs, note, p.Verbatim, asJSON
+	rules.KeepsBlankRows = true
 	in, err := s.open(ctx, open, path, rules)
 	if err != nil {
 		return err
@@ -135,13 +139,21 @@ func (p Preparation) ReadRecords(ctx context.Context, open Opener, path string, 
 	if err != nil {
 		return err
 	}
+	format, _ := f.format() // An unknown name means CSV.
+	format = cmp.Or(in.innerFormat, format, formatCSV)
+	if r != nil && mayEndInTotals(in, r, format) {
+		totals, err := s.findTotals(ctx, open, path, s.options)
+		if err != nil {
+			return err
+		}
+		csvReaderOf(r).SkipTotals(totals)
+	}
 	for _, text := range log.notes {
 		note(text)
 	}
 	presence := newPresenceCheck(p.Inputs, p.Verbatim, visit)
 	if r != nil {
-		format, _ := f.format() // An unknown name means CSV.
-		if err := p.checkApplicable(s.name, cmp.Or(in.innerFormat, format, formatCSV)); err != nil {
+		if err := p.checkApplicable(s.name, format); err != nil {
 			return err
 		}
 		add := func(fields []string, _ int64, at *fieldLocator) error { return presence.add(fields, at) }
@@ -256,6 +268,28 @@ func project(r tabular.Reader, columns []string, copied []bool) (*fieldLocator, 
 	return at, nil
 }
 
+// markFloat appends ".0" to a large integer that the file stores as a float. A model then rejects it as a categorical value, as
+// a split would; see model.CheckNumberName.
+func (l *fieldLocator) markFloat(field int, text string) string {
+	const minDigits = 16 // of 2^53
+	if len(text) < minDigits || strings.Trim(text, "-0123456789") != "" {
+		return text
+	}
+	isFloat := false
+	switch r := l.reader.(type) {
+	case *parquet.Reader:
+		t, _ := r.Type(l.columns[field]) // The column has been read, so its type is valid.
+		isFloat = t != nil && t.Kind == datatype.Float
+	case *tabular.BlockReader:
+		rows, hasTypes := r.RecordReader.(*tabular.RowReader)
+		isFloat = hasTypes && rows.Value(l.columns[field]).IsFloat()
+	}
+	if isFloat {
+		return text + ".0"
+	}
+	return text
+}
+
 func (l *fieldLocator) wrapError(field int, err error) error {
 	return l.reader.WrapError(l.columns[field], err)
 }
@@ -272,7 +306,7 @@ func readStrings(
 	}
 	defer in.close()
 	if rules.Note != nil && rules.GivenHeader == nil { // The file may be a stream, which cannot be opened twice.
-		in.sample = &fileSample{Preparation: Preparation{Verbatim: rules.Verbatim}, name: baseName(f.Path), log: new(noteLog)}
+		in.sample = &fileSample{Preparation: Preparation{Verbatim: rules.Verbatim, Inputs: rules.Requested}, name: baseName(f.Path), log: new(noteLog)}
 	}
 	r, err := in.newReader()
 	if r == nil {

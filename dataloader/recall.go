@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/dataloader/internal/dialect"
-	"github.com/weir-ml/weir/dataloader/internal/tabular"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/model"
@@ -19,18 +18,19 @@ import (
 // This file records how a model's training files were read, and decides which of those settings another file needs.
 
 // readSettings returns the value of model.Schema.Read.
-func (d *Description) readSettings() *model.ReadSettings {
-	if !d.Edition.Has(edition.RecordedReading) || (d.Header == nil && d.Read == ReadOptions{}) {
+func (s *splitter) readSettings() *model.ReadSettings {
+	o, ignoresZero := s.Read, s.Edition.Has(edition.CheckedIndexes) && s.ignoresFeatureZero()
+	o.DuplicateFiles = "" // It describes one table, not how such files are written.
+	if !s.Edition.Has(edition.RecordedReading) || (s.Header == nil && o == ReadOptions{} && !ignoresZero) {
 		return nil
 	}
-	labels := d.Labels
-	if labels == nil && d.Label != "" {
-		labels = []string{d.Label}
+	labels := s.Labels
+	if labels == nil && s.Label != "" {
+		labels = []string{s.Label}
 	}
-	o := d.Read
 	return &model.ReadSettings{
-		Header: d.Header, Labels: labels,
-		Format: o.Format, Decimal: o.Decimal, Thousands: o.Thousands, Separator: o.Separator, SkipRows: o.SkipRows, Sheet: o.Sheet,
+		Header: s.Header, Labels: labels, IgnoresFeatureZero: ignoresZero,
+		Format: o.Format, Decimal: o.Decimal, Thousands: o.Thousands, Separator: o.Separator, Quote: o.Quote, SkipRows: o.SkipRows, Sheet: o.Sheet,
 	}
 }
 
@@ -40,7 +40,7 @@ func (p Preparation) trainedOptions() ReadOptions {
 	if t == nil {
 		return ReadOptions{}
 	}
-	o := ReadOptions{Format: t.Format, Decimal: t.Decimal, Thousands: t.Thousands, Separator: t.Separator, SkipRows: t.SkipRows, Sheet: t.Sheet}
+	o := ReadOptions{Format: t.Format, Decimal: t.Decimal, Thousands: t.Thousands, Separator: t.Separator, Quote: t.Quote, SkipRows: t.SkipRows, Sheet: t.Sheet}
 	if o.Format == formatTSV {
 		o.Format, o.Separator = formatCSV, cmp.Or(o.Separator, "tab")
 	}
@@ -93,6 +93,12 @@ func (p Preparation) recall(ctx context.Context, open Opener, f File, log *noteL
 	if !plain.isEmpty && plain.isDelimited && p.Header == nil {
 		recalled, err = r.recallLayout(recalled, plain, log)
 	}
+	if p.Quote == "" && p.Trained.Quote != "" && err == nil {
+		// Files with commas nearly always use quoting, and may come from another tool.
+		if separator := r.probe(recalled).separator; separator != "" && separator != "," {
+			recalled.Quote = p.Trained.Quote
+		}
+	}
 	return recalled, plain.isEmpty, cmp.Or(r.err, err)
 }
 
@@ -108,7 +114,8 @@ type prober struct {
 // probe is the result of reading the start of a file.
 type probe struct {
 	isEmpty     bool
-	isDelimited bool // The file is CSV or a sheet.
+	isDelimited bool   // The file is CSV or a sheet.
+	separator   string // empty unless the file is delimited
 	header      []string
 	record      []string // the first record; nil if there is none, or it is invalid
 	err         error    // why the columns could not be determined
@@ -225,7 +232,7 @@ func (r *prober) probe(p Preparation) (found probe) {
 		return probe{err: err}
 	}
 	s := fileSample{Preparation: p, name: baseName(f.Path), options: f.options(), log: new(noteLog)}
-	in, err := s.open(r.ctx, r.open, f.Path, tabular.Rules{Edition: edition.Newest, GivenHeader: p.Header})
+	in, err := s.open(r.ctx, r.open, f.Path, p.rules())
 	if err != nil {
 		return probe{err: err}
 	}
@@ -237,6 +244,7 @@ func (r *prober) probe(p Preparation) (found probe) {
 	if reader == nil {
 		return found
 	}
+	found.separator = s.separator
 	found.header = slices.Clone(reader.Columns().Header)
 	if record, err := reader.ReadStrings(); err == nil {
 		found.record = append([]string{}, record...)

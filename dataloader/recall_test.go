@@ -21,7 +21,7 @@ func TestOnlyNewEditionsRecordReadSettings(t *testing.T) {
 		{Description{Edition: edition.RecordedReading, Label: "y", Header: header}, &model.ReadSettings{Header: header, Labels: []string{"y"}}},
 		{Description{Edition: edition.RecordedReading, Read: ReadOptions{Format: "tsv"}}, &model.ReadSettings{Format: "tsv"}},
 	} {
-		if got := c.description.readSettings(); !reflect.DeepEqual(got, c.want) {
+		if got := (&splitter{Description: c.description}).readSettings(); !reflect.DeepEqual(got, c.want) {
 			t.Errorf("edition %d: got %+v, want %+v", c.description.Edition, got, c.want)
 		}
 	}

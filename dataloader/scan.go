@@ -2,6 +2,7 @@ package dataloader
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -145,41 +146,48 @@ func (in *input) open() (tabular.Reader, error) {
 	if isRecordFormat(in.options.Format) && in.file.Size() != 0 {
 		return in.openRecord()
 	}
-	format, err := outerFormat(in.path, in.options)
-	switch {
-	case err != nil && in.Rules.Requested != nil:
-		format = formatCSV
-	case err != nil:
+	p, err := in.unpack()
+	if err != nil {
 		return nil, err
-	}
-	p := payload{name: baseName(in.path), format: formatNamed(format), stream: in, file: in.file}
-	if in.file.Size() == 0 {
-		return nil, &tabular.EmptyFileError{Text: p.name + " is empty"}
-	}
-	if format == formatZip {
-		if p, err = in.unzip(p); err != nil {
-			return nil, err
-		}
-		in.innerFormat = p.format.name
 	}
 	if in.Rules.GivenHeader != nil && p.format.name != formatCSV && p.format.name != formatXLSX {
 		return nil, fmt.Errorf("%s: the 'header' setting applies only to CSV files, and this file is %s", p.name, p.format.name)
-	}
-	if p.format.has(randomAccess) {
-		return p.format.open(in, p)
-	}
-	if p.content, p.head, err = decompress(p.name, p.stream); err != nil {
-		return nil, err
 	}
 	if p.format.has(isTextual) {
 		if bytes.HasPrefix(p.head, []byte(parquet.Magic)) {
 			return in.openParquet(p)
 		}
-		if err := checkText(p.name, p.head); err != nil {
+		if err := cmp.Or(checkText(p.name, p.head), in.checkEncoding(p)); err != nil {
 			return nil, err
 		}
 	}
 	return p.format.open(in, p)
+}
+
+// unpack returns the table in the file, which may be compressed or an archive.
+func (in *input) unpack() (p payload, err error) {
+	format, err := outerFormat(in.path, in.options)
+	switch {
+	case err != nil && in.Rules.Requested != nil:
+		format = formatCSV
+	case err != nil:
+		return p, err
+	}
+	p = payload{name: baseName(in.path), format: formatNamed(format), stream: in, file: in.file}
+	if in.file.Size() == 0 {
+		return p, &tabular.EmptyFileError{Text: p.name + " is empty"}
+	}
+	if format == formatZip {
+		if p, err = in.unzip(p); err != nil {
+			return p, err
+		}
+		in.innerFormat = p.format.name
+	}
+	if p.format.has(randomAccess) {
+		return p, nil
+	}
+	p.content, p.head, err = decompress(p.name, p.stream)
+	return p, err
 }
 
 // decode passes all records of the file to visit.

@@ -76,6 +76,7 @@ func NewSource(files []File, header, missingValues []string) (Source, error) {
 
 func (s Source) rules() tabular.Rules {
 	rules := tabular.Rules{Edition: max(cmp.Or(s.Edition, edition.Newest), edition.Tables), GivenHeader: s.Header, MissingValues: s.MissingValues}
+	rules.KeepsBlankRows = true
 	if s.dataset != nil { // Records must be numbered as the split numbered them.
 		rules = s.dataset.rules()
 	}
@@ -253,7 +254,7 @@ func (p *Place) Plain(field int, text string) string {
 	switch r := p.reader.(type) {
 	case *tabular.BlockReader:
 		if rows, ok := r.RecordReader.(*tabular.RowReader); ok {
-			return rows.PlainText(p.columns[field], text)
+			return p.markFloat(field, rows.PlainText(p.columns[field], text))
 		}
 	case *parquet.Reader:
 		text = strings.TrimSpace(text)
@@ -261,6 +262,7 @@ func (p *Place) Plain(field int, text string) string {
 			zone := strings.TrimLeft(text[dot+1:], "0123456789")
 			return text[:dot] + zone
 		}
+		return p.markFloat(field, text)
 	}
 	return text
 }

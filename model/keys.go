@@ -197,7 +197,8 @@ func (k *Keys) Set(i int, field string) error {
 	if b.isSet && field == b.field {
 		return nil // Data is often sorted by some column.
 	}
-	if b.isName && canonical.Is(field) && (k.markers.Ordinary(field) || !k.markers.Missing(field, b.isQuantity)) { // the common case
+	isPlain := b.isName && canonical.Is(field) && !hasExponent(field)
+	if isPlain && (k.markers.Ordinary(field) || !k.markers.Missing(field, b.isQuantity)) { // the common case
 		value := xxhash.Sum64String(field)
 		if b.spellings != nil {
 			b.spellings.seen.Add(value, field, field)

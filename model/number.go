@@ -63,6 +63,49 @@ func CheckFloatName(e edition.Edition, x float64, bits int) error {
 	return nil
 }
 
+// CheckNumberName is CheckFloatName for a number in text, if it is written as a float. Any other text is valid.
+func CheckNumberName(e edition.Edition, text string) error {
+	if !e.Has(edition.FloatsInText) {
+		return nil
+	}
+	_, err := floatName(text)
+	return err
+}
+
+// hasExponent reports whether text ends like a float of C, Python or a spreadsheet, as in 1e+05. The sign tells it from a
+// hexadecimal id. It runs for every field.
+func hasExponent(text string) bool {
+	n := len(text)
+	return n >= len("1e+05") && text[n-4]|0x20 == 'e' && (text[n-3] == '+' || text[n-3] == '-')
+}
+
+// floatName returns a categorical value that is written as a float without its exponent, and any other text unchanged. It rejects a
+// number that has probably lost digits: one beyond the exact integers of a float, or one that is shown with only six digits.
+func floatName(text string) (string, error) {
+	if !hasExponent(text) && !strings.Contains(text, ".") {
+		return text, nil
+	}
+	exponent := strings.IndexAny(text, "eE")
+	isShort := exponent < 0 && len(text) < len("9007199254740993.")
+	if isShort || strings.Trim(text, "0123456789.eE+-") != "" {
+		return text, nil
+	}
+	x, err := strconv.ParseFloat(text, 64)
+	if err != nil {
+		return text, nil
+	}
+	isAbbreviated := hasExponent(text) && exponent == len("1.23457") && x >= 1e6
+	// Other digits before ".0" come from a decimal type, which is exact.
+	isFloat := exponent >= 0 || text == strconv.FormatFloat(x, 'f', 1, 64) || text == strconv.FormatFloat(x, 'f', -1, 64)+".0"
+	if isAbbreviated || (isFloat && math.Abs(x) > 1<<53) {
+		return "", fmt.Errorf("%s cannot be a categorical value, because floats of this magnitude lose precision; store the column as integers or strings", text)
+	}
+	if exponent < 0 {
+		return text, nil
+	}
+	return strconv.FormatFloat(x, 'f', -1, 64), nil
+}
+
 func errFraction(number string) error {
 	return fmt.Errorf("%s is not an integer, so it cannot be a categorical value; "+
 		"bin it, as in bin(column, 10), or list the values, as in vocabulary(column, 0.5, 1)", number)

@@ -54,6 +54,8 @@ type Term struct {
 	known      []uint64
 	// equalValues merges all spellings of a value; see PlainValue.
 	equalValues bool
+	// readsFloats applies edition.FloatsInText.
+	readsFloats bool
 	// keepsGaps makes a missing value keep its position in a list, which aligns parallel lists.
 	keepsGaps bool
 }
@@ -107,6 +109,7 @@ func (t Term) TakesNames() bool {
 // useEdition makes the term compare values by the rules of an edition.
 func (t *Term) useEdition(e edition.Edition) {
 	t.equalValues = e.Has(edition.EqualValues) && t.Function != exactFunction
+	t.readsFloats = e.Has(edition.FloatsInText) && !t.Words && (t.Function == "" || t.Function == hashFunction)
 	if t.Function == vocabularyFunction {
 		t.known = make([]uint64, len(t.Vocabulary))
 		for i, value := range t.Vocabulary {
@@ -299,6 +302,12 @@ func (t *Term) hash(field string) (value uint64, plain string) {
 
 // Text returns the term's value for a field, or for one element of a list.
 func (t *Term) Text(field string) (uint64, error) {
+	if t.readsFloats {
+		var err error
+		if field, err = floatName(field); err != nil {
+			return 0, err
+		}
+	}
 	switch t.Function {
 	case "", exactFunction:
 		value, _ := t.hash(field)

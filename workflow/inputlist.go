@@ -9,6 +9,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/weir-ml/weir/internal/text/textfile"
 	"github.com/weir-ml/weir/workflow/internal/operator"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
@@ -33,7 +34,7 @@ func typeOfInput(kind, items Kind) Type {
 // encodeList converts a JSON array, or else items that are separated by commas or line breaks, to JSON. Items can be
 // quoted as in CSV.
 func (in Input) encodeList(text string) (string, error) {
-	text = strings.TrimSpace(strings.TrimPrefix(text, "\ufeff"))
+	text = strings.TrimSpace(textfile.Decode(text))
 	if !utf8.ValidString(text) {
 		return "", fmt.Errorf("input %s is not UTF-8; save the list in that encoding", in.Name)
 	}

@@ -84,8 +84,7 @@ func (f *Files) table(ctx context.Context, e edition.Edition, which selection, p
 	addPartitions(root, t.Files)
 	f.expect(t.Files)
 	var notes []string
-	p.KeepsTotals = !e.Has(edition.CheckedLines)
-	p.SkipsSheets = !e.Has(edition.CompleteTables)
+	p.Edition = e
 	t.Files, t.Header, notes, err = p.PrepareWithHeader(ctx, f.Open, t.Files)
 	t.Notes = append(t.Notes, notes...)
 	return t, err

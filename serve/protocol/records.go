@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/text/datetime"
+	"github.com/weir-ml/weir/internal/text/textfile"
 )
 
 // The body of a plain JSON request is a record, a list of records, or an envelope with a list and options (Y9):
@@ -19,9 +20,6 @@ import (
 const memberRecords = "records"
 
 var envelopeMembers = []string{memberRecords, "id", "context", "parameters"}
-
-// byteOrderMark begins the UTF-8 files of some Windows programs. RFC 8259 lets a parser ignore it.
-var byteOrderMark = []byte("\ufeff")
 
 // maxIgnoredFields bounds the unknown fields of a record that are searched for a misspelling.
 const maxIgnoredFields = 100
@@ -48,7 +46,7 @@ func (r *reader) isEnvelope(mayBeEmpty bool) (found bool) {
 // decodeRecords reads a plain JSON request.
 func (q *Query) decodeRecords(body []byte) (err error) {
 	r := &q.reader
-	r.text, r.pos, r.depth = bytes.TrimPrefix(body, byteOrderMark), 0, 0
+	r.text, r.pos, r.depth = textfile.TrimMark(body), 0, 0
 	q.options.format = asResults
 	records := recordReader{Query: q}
 	switch next := r.peek(); {
@@ -251,7 +249,7 @@ func (q *Query) errMissingField(record, offset int, g *group) error {
 // keyInRecords is keyInJSON for a plain JSON request.
 func keyInRecords(body []byte, input string) *value {
 	s := &keyScanner{input: input}
-	body = bytes.TrimPrefix(body, byteOrderMark)
+	body = textfile.TrimMark(body)
 	s.text = body
 	readFirst := func() (err error) {
 		if s.peek() == '{' {

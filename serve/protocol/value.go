@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -120,7 +121,7 @@ func (v *value) appendText(b []byte, e edition.Edition, isName bool) ([]byte, er
 	case kindDecimal:
 		text := model.DecimalText(string(v.text), e.Has(edition.EqualValues))
 		if isName {
-			if err := model.CheckDecimalName(e, text); err != nil {
+			if err := cmp.Or(model.CheckDecimalName(e, text), model.CheckNumberName(e, string(v.text))); err != nil {
 				return b, err
 			}
 		}

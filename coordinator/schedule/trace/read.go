@@ -9,10 +9,8 @@ import (
 	"io"
 	"strings"
 
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
-
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/internal/text/textfile"
 )
 
 const (
@@ -40,7 +38,7 @@ func Read(name string, content io.Reader) (*Trace, error) {
 	var p parser
 	number := 1
 	for ; lines.Scan() && lines.Err() == nil; number++ { // The last line before an error is truncated.
-		switch line := strings.Trim(lines.Text(), " \ufeff"); {
+		switch line := strings.Trim(lines.Text(), " "+textfile.Mark); {
 		case number > maxLines:
 			err = fmt.Errorf("the trace has more than %s lines; export a shorter period", humanize.Count(maxLines))
 		case strings.TrimSpace(line) == "":
@@ -93,7 +91,7 @@ func decodeText(content io.Reader) (io.Reader, error) {
 			return nil, fmt.Errorf("decompress: %w", err)
 		}
 	}
-	return transform.NewReader(content, unicode.BOMOverride(transform.Nop)), nil
+	return textfile.NewReader(content), nil
 }
 
 // splitLines is a bufio.SplitFunc for lines that end in LF, CRLF or CR.

@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/weir-ml/weir/internal/text/lazyregexp"
 )
 
 // Separators are the characters that may separate fields.
@@ -138,3 +140,8 @@ func isNumber(text string) bool {
 	_, okWithComma := normalize(text, ',')
 	return okWithPoint || okWithComma
 }
+
+var libSVMRecord = lazyregexp.New(`^\s*[-+]?\d[\d.]*([ \t]+qid:\d+)?[ \t]+\d+:[-+]?[\d.]+(\s|[eE]|$)`)
+
+// IsLibSVM reports whether text starts with a label and a feature of the LibSVM format, as in 1 7:0.5.
+func IsLibSVM(text string) bool { return libSVMRecord().MatchString(text) }

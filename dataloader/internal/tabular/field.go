@@ -56,8 +56,12 @@ type FileOptions struct {
 	// Separator is empty if the header determines it.
 	Separator string `json:"separator,omitempty"`
 	SkipLines int    `json:"skip_lines,omitempty"`
-	// FooterLine, if not 0, is the line of a row of totals, at which the records end.
-	FooterLine int `json:"footer_line,omitempty"`
+	// Quote is QuoteNone or QuoteDouble if the user has stated it.
+	Quote string `json:"quote,omitempty"`
+	// TotalLines are the ascending lines of the rows that hold the sums of others.
+	TotalLines []int `json:"total_lines,omitempty"`
+	// Indexes is set for a LibSVM file that is read for a model.
+	Indexes *IndexRange `json:"indexes,omitempty"`
 	// CarriageReturns means that lines end in a carriage return alone.
 	CarriageReturns bool `json:"carriage_returns,omitempty"`
 	// DecimalComma and DecimalPoint are the indexes of the columns whose numbers are rewritten to the form 1234.5.
@@ -73,6 +77,18 @@ type FileOptions struct {
 	OnlySchema bool `json:"-"`
 	// Schema lists the columns of the Delta Lake table to which the file belongs. Only Prepare uses it.
 	Schema []Field `json:"-"`
+}
+
+// Values of FileOptions.Quote.
+const (
+	QuoteNone   = "none"
+	QuoteDouble = "double"
+)
+
+// IndexRange has the lowest and the highest index of a model's LibSVM features.
+type IndexRange struct {
+	First int `json:"first"`
+	Last  int `json:"last"`
 }
 
 // Constant is a column that a file does not store: a partition column, or one that only other files have.

@@ -81,7 +81,7 @@ type JoinedLines struct{ Records, FirstLine, LastLine int }
 // Warning describes the records. There must be some.
 func (j JoinedLines) Warning(file string) string {
 	return fmt.Sprintf("%s:%d: quotes join lines %[2]d to %d into one record, although each looks like a record (%s in the file); "+
-		`if a quote is part of a value, write it as "" and put the value in double quotes`,
+		"if the file does not use quoting, set read: {quote: none}",
 		file, j.FirstLine, j.LastLine, humanize.Amount(j.Records, "such record"))
 }
 

@@ -8,7 +8,6 @@
 package tabular
 
 import (
-	"bufio"
 	"io"
 
 	"github.com/weir-ml/weir/internal/edition"
@@ -95,15 +94,9 @@ type Rules struct {
 	ToParquet bool
 	// IsSheet means that CSV text comes from a spreadsheet.
 	IsSheet bool
+	// KeepsBlankRows reads a row of separators as a record of missing values, for output that must line up with the input.
+	KeepsBlankRows bool
 }
 
 // MissingMarkers returns the strings that denote a missing value under these rules.
 func (r Rules) MissingMarkers() model.Markers { return model.NewMarkers(r.Edition, r.MissingValues) }
-
-// DecodeText returns the content of a line-based format, converted by ToUTF8 in the editions that do so.
-func (r Rules) DecodeText(content *bufio.Reader) io.Reader {
-	if r.Edition.Has(edition.LooseText) {
-		return ToUTF8(content)
-	}
-	return content
-}

@@ -2,15 +2,11 @@ package tabular
 
 import (
 	"bufio"
-	"bytes"
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"unicode/utf8"
-
-	"golang.org/x/text/encoding/unicode"
 
 	"github.com/weir-ml/weir/model"
 )
@@ -132,28 +128,4 @@ func (t *Transcoder) Convert(fields []string, line int) {
 			t.FirstLine = line
 		}
 	}
-}
-
-// ToUTF8 strips the byte order mark that spreadsheets write, and converts UTF-16, with or without that mark, to UTF-8.
-func ToUTF8(content *bufio.Reader) io.Reader {
-	const bom = "\ufeff"
-	head, _ := content.Peek(4) // The next read returns the error again.
-	endian, isWide := unicode.LittleEndian, false
-	switch {
-	case bytes.HasPrefix(head, []byte(bom)):
-		_, _ = content.Discard(len(bom)) // The bytes are buffered, so this cannot fail.
-	case bytes.HasPrefix(head, []byte{0xff, 0xfe}):
-		isWide = true
-	case bytes.HasPrefix(head, []byte{0xfe, 0xff}):
-		endian, isWide = unicode.BigEndian, true
-	case len(head) == 4 && !slices.Contains(head, 0): // the common case: not UTF-16
-	case len(head) == 4 && head[0] != 0 && head[1] == 0 && head[2] != 0 && head[3] == 0:
-		isWide = true
-	case len(head) == 4 && head[0] == 0 && head[1] != 0 && head[2] == 0 && head[3] != 0:
-		endian, isWide = unicode.BigEndian, true
-	}
-	if isWide {
-		return unicode.UTF16(endian, unicode.UseBOM).NewDecoder().Reader(content)
-	}
-	return content
 }

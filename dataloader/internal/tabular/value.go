@@ -1,6 +1,7 @@
 package tabular
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
@@ -80,11 +81,16 @@ func (v *Value) flatText() (string, error) {
 	return v.Text(), nil
 }
 
+// IsFloat reports whether the value is a float, or is written as one.
+func (v *Value) IsFloat() bool {
+	return v.Kind == Float32 || v.Kind == Float64 || (v.Kind == Decimal && strings.ContainsAny(v.Str, ".eE"))
+}
+
 // checkName rejects numbers that are not valid categorical values. text is the result of Text.
 func (v *Value) checkName(e edition.Edition, text string) error {
 	switch v.Kind {
 	case Decimal:
-		return model.CheckDecimalName(e, text)
+		return cmp.Or(model.CheckDecimalName(e, text), model.CheckNumberName(e, v.Str))
 	case Float32:
 		return model.CheckFloatName(e, v.Float, 32)
 	case Float64:

@@ -25,6 +25,7 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/text/datetime"
+	"github.com/weir-ml/weir/internal/text/textfile"
 )
 
 // MaxQueryBytes limits the text of a query.
@@ -417,5 +418,5 @@ func ReadFile(ctx context.Context, open dataloader.Opener, path, digest string) 
 	if err == nil && digest != "" && len(text) <= MaxQueryBytes && fmt.Sprintf("%x", sha256.Sum256(text)) != digest {
 		err = fmt.Errorf("%s has changed since the run was submitted; submit it again", path)
 	}
-	return strings.TrimPrefix(string(text), "\ufeff"), err
+	return textfile.Decode(string(text)), err
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/internal/run/wording"
+	"github.com/weir-ml/weir/internal/text/textfile"
 )
 
 // maxProblems bounds the length of a report. Further problems are only counted.
@@ -61,7 +62,7 @@ type locatedProblem struct {
 
 // NewReporter returns a reporter for source. file is used only in messages.
 func NewReporter(file, source string) *Reporter {
-	source = strings.TrimPrefix(source, "\ufeff") // Windows editors write a byte order mark.
+	source = textfile.Decode(source)
 	source = strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(source)
 	return &Reporter{File: file, Source: source, Lines: strings.Split(source, "\n")}
 }

@@ -30,7 +30,7 @@ var ErrIrregular = errors.New("the text cannot be divided into chunks of lines")
 func (c *Reader) Chunks() (*Chunks, error) {
 	s := &c.scanner
 	isAtEnd := errors.Is(s.err, io.EOF)
-	if s.isSheet || c.options.FooterLine > 0 || c.utf8.FirstLine > 0 || (s.err != nil && !isAtEnd) {
+	if s.isSheet || c.options.TotalLines != nil || c.utf8.FirstLine > 0 || (s.err != nil && !isAtEnd) {
 		return nil, ErrIrregular
 	}
 	return &Chunks{in: s.in, pending: []byte(s.text[s.pos:]), isAtEnd: isAtEnd}, nil
@@ -96,7 +96,8 @@ func (c *Reader) Fork() *Reader {
 	l := tabular.Layout{
 		Rules: c.Rules, Name: c.Name, Header: slices.Clone(c.Header), Constants: c.Constants, DurationUnits: c.DurationUnits, Markers: c.Markers, Label: -1,
 	}
-	return &Reader{Layout: l, scanner: scanner{separator: c.scanner.separator, lenient: c.scanner.lenient}, options: c.options}
+	s := scanner{separator: c.scanner.separator, noQuotes: c.scanner.noQuotes, lenient: c.scanner.lenient}
+	return &Reader{Layout: l, scanner: s, options: c.options, filler: c.filler}
 }
 
 // Load makes a forked reader read a chunk. Its errors then have the wrong line numbers.

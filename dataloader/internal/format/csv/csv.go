@@ -1,4 +1,4 @@
-// Package csv reads delimited text: RFC 4180 CSV with a comma, semicolon, tab or vertical bar as the separator, and the
+// Package csv reads delimited text: RFC 4180 CSV with any separator, with or without quoting, and the
 // deviations that spreadsheets commonly write. It expects UTF-8 or Windows-1252 text without a byte order mark. Package
 // dialect infers title rows and number notation; this package applies them. Start with NewReader.
 package csv
@@ -24,6 +24,7 @@ type Reader struct {
 	utf8    tabular.Transcoder
 	options tabular.FileOptions
 	lines   *lineCheck // nil unless the caller requests columns and receives notes
+	filler  *filler    // nil if every line is a record
 
 	isWanted func() bool // see Skim
 	blank    []string
@@ -87,14 +88,11 @@ func (c *Reader) ReadStrings() ([]string, error) {
 
 // readStored returns the fields that the file stores for the next record. There must be width of them.
 func (c *Reader) readStored(width int) ([]string, error) {
-	fields, err := c.readFields()
-	for err == nil && c.scanner.lenient && len(fields) == 1 && width > 1 && !tabular.IsNonBlank(fields[0]) {
-		fields, err = c.readFields() // Skip lines that contain only spaces.
-	}
+	fields, err := c.readRecordFields(width)
 	if err != nil || len(fields) == width {
 		return fields, err
 	}
-	err = c.Errorf(0, "the record has %d columns, but the header has %d", len(fields), width)
+	err = c.Errorf(0, "the record has %d columns, but the header has %d%s", len(fields), width, c.quotingAdvice())
 	if !c.scanner.lenient {
 		return nil, err
 	}
@@ -110,26 +108,49 @@ func (c *Reader) readStored(width int) ([]string, error) {
 	return nil, err
 }
 
+// readRecordFields is readFields for the next line that is meant as a record.
+func (c *Reader) readRecordFields(width int) ([]string, error) {
+	for {
+		fields, err := c.readFields()
+		if err != nil {
+			return nil, err
+		}
+		isSpaces := c.scanner.lenient && len(fields) == 1 && width > 1 && !tabular.IsNonBlank(fields[0])
+		_, isTotal := slices.BinarySearch(c.options.TotalLines, c.scanner.firstLine)
+		if isSpaces || isTotal {
+			continue
+		}
+		if isFiller, err := c.isFiller(fields); !isFiller {
+			return fields, err
+		}
+	}
+}
+
+// quotingAdvice returns the fix for a record that may have the wrong number of fields only because of its quotes, or "".
+func (c *Reader) quotingAdvice() string {
+	if len(c.scanner.lines) == 0 || c.scanner.isSheet || (c.scanner.separator == "," && c.scanner.line == c.scanner.firstLine) {
+		return ""
+	}
+	return "; " + quoteAdvice
+}
+
 // surplusAdvice suggests a fix for the common causes of a record with more fields than the header.
 func (c *Reader) surplusAdvice(fields []string) string {
 	switch {
 	case slices.ContainsFunc(fields, func(field string) bool { return strings.Contains(field, `\"`) }):
 		return `; escape a quote inside a quoted field as "", not as \"`
 	case c.lines != nil && c.lines.hasRawColumn:
-		return fmt.Sprintf("; if a value contains %q, put it in double quotes", string(c.scanner.separator))
+		return fmt.Sprintf("; if a value contains %q, put it in double quotes", c.scanner.separator)
 	case len(fields) == len(c.Header)-len(c.Constants)+1 && c.scanner.lineOf(0) == 2: // In a later record, an unquoted separator is the more likely cause.
 		return "; if the first column holds row names, add a name for it to the header"
 	}
-	return ""
+	return c.quotingAdvice()
 }
 
 // readFields returns the fields of the next non-empty line. The slice is valid until the next call.
 func (c *Reader) readFields() ([]string, error) {
 	prevLine := c.scanner.firstLine
 	fields, err := c.scanner.read()
-	if err == nil && c.options.FooterLine > 0 && c.scanner.firstLine >= c.options.FooterLine {
-		return nil, io.EOF
-	}
 	if err == nil {
 		if !c.scanner.isValidUTF8 && (c.Header == nil || c.Edition.Has(edition.EqualValues)) {
 			c.utf8.Convert(fields, c.scanner.firstLine)
@@ -139,7 +160,10 @@ func (c *Reader) readFields() ([]string, error) {
 	if errors.Is(err, io.EOF) {
 		return nil, io.EOF
 	}
-	if parse := (*csv.ParseError)(nil); errors.As(err, &parse) {
+	if parse, ok := errors.AsType[*csv.ParseError](err); ok && parse.StartLine < parse.Line {
+		err := fmt.Errorf("%s:%d: a quote opens a field that is not closed properly by line %d; %s", c.Name, parse.StartLine, parse.Line, quoteAdvice)
+		return nil, &tabular.RecordError{Err: err}
+	} else if ok {
 		return nil, &tabular.RecordError{Err: fmt.Errorf("%s:%d:%d: %w", c.Name, parse.Line, parse.Column, parse.Err)}
 	}
 	if errors.Is(err, errLongRecord) {
@@ -209,4 +233,7 @@ func (c *Reader) completeRecord(fields []string) []string {
 func (c *Reader) Line() int { return c.scanner.firstLine }
 
 // Separator returns the field separator.
-func (c *Reader) Separator() byte { return c.scanner.separator }
+func (c *Reader) Separator() string { return c.scanner.separator }
+
+// SkipTotals sets FileOptions.TotalLines of a reader that has not returned a record yet.
+func (c *Reader) SkipTotals(lines []int) { c.options.TotalLines = lines }

@@ -1,7 +1,6 @@
 package csv
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -15,25 +14,50 @@ import (
 
 // NewReader detects the separator and determines the columns, from the header or from rules. name is used in messages.
 // The caller binds the layout next.
-func NewReader(name string, text io.Reader, rules tabular.Rules, options tabular.FileOptions) (c *Reader, err error) {
-	c = &Reader{Layout: tabular.Layout{Name: name}, scanner: scanner{in: Preprocess(text, &options), isSheet: rules.IsSheet}, options: options}
+func NewReader(name string, text io.Reader, rules tabular.Rules, options tabular.FileOptions) (*Reader, error) {
+	c := &Reader{Layout: tabular.Layout{Name: name}, scanner: newScanner(text, options), options: options}
+	c.scanner.isSheet = rules.IsSheet
 	if rules.Requested != nil && rules.Note != nil {
 		c.lines = &lineCheck{note: rules.Note, hasRawColumn: len(rules.Verbatim) > 0}
 	}
+	if err := c.findColumns(rules); err != nil {
+		return nil, err
+	}
+	if rules.Edition.Has(edition.OnlyRecords) && len(c.Header) > 1 {
+		c.filler = newFiller(c.Header, c.scanner.separator, rules)
+	}
+	return c, nil
+}
+
+func newScanner(text io.Reader, options tabular.FileOptions) scanner {
+	return scanner{in: Preprocess(text, &options), noQuotes: options.Quote == tabular.QuoteNone}
+}
+
+// candidates returns the separators that the file may have.
+func (c *Reader) candidates() []string {
+	if c.options.Separator != "" {
+		return []string{c.options.Separator}
+	}
+	return separators
+}
+
+// findColumns sets the separator and the layout.
+func (c *Reader) findColumns(rules tabular.Rules) (err error) {
+	name, options := c.Name, c.options
 	lenient := rules.Edition.Has(edition.LooseText)
 	givenHeader := rules.GivenHeader
-	if givenHeader == nil && rules.Requested != nil && !c.scanner.firstLineHasAny(rules.Requested) {
+	if givenHeader == nil && rules.Requested != nil && !c.scanner.firstLineHasAny(rules.Requested, c.candidates()) {
 		c.scanner.lenient = lenient
-		return c, c.useRequested(rules)
+		return c.useRequested(rules)
 	}
 	if len(givenHeader) > 0 {
 		c.scanner.lenient = lenient
-		return c, c.useHeader(givenHeader)
+		return c.useHeader(givenHeader)
 	}
 	if options.Separator != "" {
-		c.scanner.separator, c.scanner.lenient = options.Separator[0], lenient
+		c.scanner.separator, c.scanner.lenient = options.Separator, lenient
 	} else if c.scanner.separator, err = detectSeparator(name, &c.scanner, lenient, c.lines != nil && c.lines.hasRawColumn); err != nil {
-		return nil, err
+		return err
 	}
 	first, second := c.scanner.peek(c.scanner.separator)
 	if givenHeader != nil {
@@ -41,17 +65,17 @@ func NewReader(name string, text io.Reader, rules tabular.Rules, options tabular
 			first[i] = "column" + strconv.Itoa(i+1)
 		}
 		c.Layout, err = tabular.NewLayout(name, first)
-		return c, err
+		return err
 	}
 	columns, err := c.readHeader()
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if lenient {
 		columns = trimTrailingColumns(columns, second)
 	}
 	c.Layout, err = tabular.NewLayout(name, columns)
-	return c, err
+	return err
 }
 
 // readHeader returns the column names in the first line.
@@ -72,7 +96,7 @@ func (c *Reader) readHeader() ([]string, error) {
 
 // useHeader names the columns of a file whose first line is a record.
 func (c *Reader) useHeader(columns []string) (err error) {
-	if c.scanner.separator, err = separatorFor(c.Name, &c.scanner, columns, cmp.Or(c.options.Separator, separators)); err != nil {
+	if c.scanner.separator, err = separatorFor(c.Name, &c.scanner, columns, c.candidates()); err != nil {
 		return err
 	}
 	c.Layout, err = tabular.NewLayout(c.Name, columns)

@@ -31,7 +31,7 @@ func (c *Reader) useRequested(rules tabular.Rules) error {
 func (c *Reader) checkSingleColumn(rules tabular.Rules) error {
 	column := rules.Requested[0]
 	isVerbatim := slices.Contains(rules.Verbatim, column)
-	for _, separator := range []byte(separators) {
+	for _, separator := range c.candidates() {
 		first, second := c.scanner.peek(separator)
 		if strings.HasPrefix(c.scanner.text, `{"`) {
 			if slices.Contains(rules.JSON, column) {
@@ -42,10 +42,10 @@ func (c *Reader) checkSingleColumn(rules tabular.Rules) error {
 		isTable := second != nil && c.scanner.minFields == len(first) && c.scanner.maxFields == len(first) &&
 			max(filledWidth(first), filledWidth(second)) > 1
 		// One value can also be a list such as a|b, or a number with a decimal comma.
-		isOneValue := !isVerbatim && (separator == '|' || (separator == ',' && len(first) == 2 && isNumber(first[0]) && isNumber(first[1])))
+		isOneValue := !isVerbatim && (separator == "|" || (separator == "," && len(first) == 2 && isNumber(first[0]) && isNumber(first[1])))
 		if isTable && !isOneValue {
 			return fmt.Errorf("%s has no column %q, but %d others, beginning with %s; name the input column %[2]q in the first line, "+
-				"or, if each line is one value, put it in double quotes", c.Name, column, len(first), tabular.Excerpt(strings.Join(first, string(separator))))
+				"or, if each line is one value, put it in double quotes", c.Name, column, len(first), tabular.Excerpt(strings.Join(first, separator)))
 		}
 	}
 	return nil

@@ -41,14 +41,13 @@ func (c *Reader) checkLines(fields []string, previousLine int, err error) {
 // c.Joined if they may be.
 func (c *Reader) checkJoined(fields []string) error {
 	s := &c.scanner
-	if s.line == s.firstLine || !hasRecordPerLine(fields, string(s.separator)) {
+	if s.line == s.firstLine || c.options.Quote == tabular.QuoteDouble || !hasRecordPerLine(fields, s.separator) {
 		return nil
 	}
-	if c.Edition.Has(edition.CheckedLines) && linesAreRecords(fields, string(s.separator)) {
+	if c.Edition.Has(edition.CheckedLines) && linesAreRecords(fields, s.separator) {
 		// It is no RecordError, because skipping it would lose all these records and count only one.
-		return fmt.Errorf("%s:%d: quotes join lines %[2]d to %d into one record, although each is a record; "+
-			`if a quote is part of a value, write it as "" and put the value in double quotes; if they are one record, use JSON Lines or Parquet`,
-			c.Name, s.firstLine, s.line)
+		return fmt.Errorf("%s:%d: quotes join lines %[2]d to %d into one record, although each is a record; %s; "+
+			"if they are one record, set read: {quote: double}", c.Name, s.firstLine, s.line, quoteAdvice)
 	}
 	if c.Joined.Records == 0 {
 		c.Joined.FirstLine, c.Joined.LastLine = s.firstLine, s.line
@@ -57,8 +56,8 @@ func (c *Reader) checkJoined(fields []string) error {
 	return nil
 }
 
-// linesAreRecords reports whether each line of a record has exactly as many fields as the record, and some column is a number
-// in every line. Prose can have the right number of commas by chance, but hardly the numbers too.
+// linesAreRecords reports whether each line of a record has exactly as many fields as the record, and that is no chance. Prose can
+// have the right number of commas, so with such a separator, some column must also be a number in every line.
 func linesAreRecords(fields []string, separator string) bool {
 	hasText := make([]bool, len(fields))
 	numLines := 0
@@ -75,7 +74,8 @@ func linesAreRecords(fields []string, separator string) bool {
 			hasText[i] = hasText[i] || !tabular.IsJSONNumber(value)
 		}
 	}
-	return len(fields) > 1 && numLines > 1 && slices.Contains(hasText, false)
+	occursInProse := separator == "," || separator == ";" || separator == spaces
+	return len(fields) > 1 && numLines > 1 && (!occursInProse || slices.Contains(hasText, false))
 }
 
 // hasRecordPerLine reports whether each line of a record has enough separators to be a record by itself.

@@ -13,8 +13,13 @@ import (
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
 )
 
+const (
+	spaces      = " "
+	quoteAdvice = "if the file does not use quoting, set read: {quote: none}"
+)
+
 var (
-	errLongRecord = fmt.Errorf("the record is longer than %d MiB; check for an unclosed quote", tabular.MaxRecordBytes>>20)
+	errLongRecord = fmt.Errorf("the record is longer than %d MiB; check for an unclosed quote; %s", tabular.MaxRecordBytes>>20, quoteAdvice)
 	errLongLine   = fmt.Errorf("the line is longer than %d MiB", tabular.MaxRecordBytes>>20)
 )
 
@@ -23,10 +28,11 @@ var (
 // and parses quotes only in records that contain any.
 type scanner struct {
 	in        io.Reader
-	separator byte
-	lenient   bool  // Stray quotes are accepted; see fieldWithStrayQuotes.
-	isSheet   bool  // The text comes from a spreadsheet, so lines are numbered like its rows.
-	err       error // the error that ended the input
+	separator string // If it is spaces, the fields are separated by any number of them.
+	noQuotes  bool   // A quote is an ordinary character.
+	lenient   bool   // Stray quotes are accepted; see fieldWithStrayQuotes.
+	isSheet   bool   // The text comes from a spreadsheet, so lines are numbered like its rows.
+	err       error  // the error that ended the input
 	buffer    []byte
 
 	text        string // the current chunk
@@ -119,6 +125,9 @@ func (s *scanner) fill() error {
 
 func (s *scanner) findQuote(from int) {
 	s.nextQuote = len(s.text)
+	if s.noQuotes {
+		return
+	}
 	if i := strings.IndexByte(s.text[from:], '"'); i >= 0 {
 		s.nextQuote = from + i
 	}
@@ -153,6 +162,9 @@ func (s *scanner) parseRecord() ([]string, error) {
 		return nil, err
 	}
 	s.firstLine, s.lines, s.fields = s.line, s.lines[:0], s.fields[:0]
+	if s.separator == spaces {
+		line = strings.Trim(line, spaces)
+	}
 	if s.nextQuote < pos {
 		s.findQuote(pos)
 	}
@@ -161,8 +173,25 @@ func (s *scanner) parseRecord() ([]string, error) {
 		return s.parseQuoted(cursor{line: line, rest: line, end: pos + size})
 	}
 	s.pos = pos + size
-	s.fields = appendFields(s.fields, line, s.separator)
+	if len(s.separator) == 1 && s.separator != spaces {
+		s.fields = appendFields(s.fields, line, s.separator[0])
+		return s.fields, nil
+	}
+	for more := true; more; {
+		var field string
+		field, line, more = s.cutField(line)
+		s.fields = append(s.fields, field)
+	}
 	return s.fields, nil
+}
+
+// cutField is strings.Cut at the separator.
+func (s *scanner) cutField(text string) (field, rest string, more bool) {
+	field, rest, more = strings.Cut(text, s.separator)
+	if s.separator == spaces {
+		rest = strings.TrimLeft(rest, spaces)
+	}
+	return field, rest, more
 }
 
 // appendFields appends the fields of a line without quotes. Most fields are too short for strings.IndexByte, so it finds all
@@ -225,10 +254,7 @@ func (s *scanner) parseError(c *cursor, offset int, err error) error {
 }
 
 func (s *scanner) plainField(c *cursor) (last bool, err error) {
-	field, rest, more := c.rest, "", false
-	if end := strings.IndexByte(c.rest, s.separator); end >= 0 {
-		field, rest, more = c.rest[:end], c.rest[end+1:], true
-	}
+	field, rest, more := s.cutField(c.rest)
 	if i := strings.IndexByte(field, '"'); i >= 0 && !s.lenient {
 		return false, s.parseError(c, i, csv.ErrBareQuote)
 	}
@@ -259,15 +285,15 @@ func (s *scanner) quotedField(c *cursor) (last bool, err error) {
 		s.unquoted = append(s.unquoted, c.rest[:i]...)
 		after := c.rest[i+1:]
 		if s.lenient && strings.HasPrefix(after, " ") {
-			if text := strings.TrimLeft(after, " "); text == "" || text[0] == s.separator {
+			if text := strings.TrimLeft(after, " "); text == "" || strings.HasPrefix(text, s.separator) {
 				after = text
 			}
 		}
 		switch {
 		case after == "":
 			return true, nil
-		case after[0] == s.separator:
-			c.rest = after[1:]
+		case strings.HasPrefix(after, s.separator):
+			_, c.rest, _ = s.cutField(after)
 			return false, nil
 		case after[0] == '"':
 			s.unquoted, c.rest = append(s.unquoted, '"'), after[1:]
@@ -284,20 +310,14 @@ func (s *scanner) quotedField(c *cursor) (last bool, err error) {
 // as in "27" monitor" or "Big Boy" burger. The field ends at the first separator after that quote, or at the end of the
 // line. Its quotes are literal, except for a pair that encloses the whole field.
 func (s *scanner) fieldWithStrayQuotes(c *cursor, raw string, searchFrom int) (last bool) {
-	end := strings.IndexByte(raw[searchFrom:], s.separator)
-	last = end < 0
-	if last {
-		end = len(raw)
-	} else {
-		end += searchFrom
-		c.rest = raw[end+1:]
-	}
-	text := raw[:end]
+	tail, rest, more := s.cutField(raw[searchFrom:])
+	c.rest = rest
+	text := raw[:searchFrom+len(tail)]
 	if inner, enclosed := strings.CutSuffix(strings.TrimRight(text, " "), `"`); enclosed {
 		text = inner[1:]
 	}
 	s.unquoted = append(s.unquoted, text...)
-	return last
+	return !more
 }
 
 // rewind moves back to the second line of the last record, because an unclosed quote may have merged many records into

@@ -21,17 +21,17 @@ func FuzzScannerMatchesEncodingCSV(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, content string) {
-		for _, separator := range []byte(separators) {
-			content := strings.ReplaceAll(content, ",", string(separator))
+		for _, separator := range separators {
+			content := strings.ReplaceAll(content, ",", separator)
 			compareFields(t, content, separator)
 			compareLenient(t, content, separator)
 		}
 	})
 }
 
-func compareFields(t *testing.T, content string, separator byte) {
+func compareFields(t *testing.T, content string, separator string) {
 	want := csv.NewReader(strings.NewReader(content))
-	want.FieldsPerRecord, want.Comma = -1, rune(separator)
+	want.FieldsPerRecord, want.Comma = -1, rune(separator[0])
 	got := scanner{separator: separator, in: iotest.OneByteReader(strings.NewReader(content))}
 	for {
 		wantFields, wantErr := want.Read()
@@ -54,7 +54,7 @@ func compareFields(t *testing.T, content string, separator byte) {
 }
 
 // compareLenient checks that lenient quoting parses valid CSV identically, and terminates on any other input.
-func compareLenient(t *testing.T, content string, separator byte) {
+func compareLenient(t *testing.T, content string, separator string) {
 	strict := scanner{separator: separator, in: strings.NewReader(content)}
 	lenient := scanner{separator: separator, in: iotest.OneByteReader(strings.NewReader(content)), lenient: true}
 	isStandard := true
@@ -93,7 +93,7 @@ func TestRecordsCrossChunks(t *testing.T) {
 		want = append(want, field)
 		fmt.Fprintf(&text, "plain,%s\r\n", `"`+strings.ReplaceAll(field, `"`, `""`)+`"`)
 	}
-	s := scanner{separator: ',', in: strings.NewReader(text.String())}
+	s := scanner{separator: ",", in: strings.NewReader(text.String())}
 	for i, field := range want {
 		fields, err := s.read()
 		if err != nil || len(fields) != 2 || fields[1] != field || s.lineOf(0) != 2*i+1 {
@@ -107,7 +107,7 @@ func TestRecordsCrossChunks(t *testing.T) {
 
 func TestScannerReturnsReadError(t *testing.T) {
 	readErr := errors.New("broken")
-	r := scanner{separator: ',', in: io.MultiReader(strings.NewReader("a,b\nc"), iotest.ErrReader(readErr))}
+	r := scanner{separator: ",", in: io.MultiReader(strings.NewReader("a,b\nc"), iotest.ErrReader(readErr))}
 	if fields, err := r.read(); err != nil || len(fields) != 2 {
 		t.Errorf("complete record: %q, %v", fields, err)
 	}
@@ -122,7 +122,7 @@ func BenchmarkFields(b *testing.B) {
 	b.Run("here", func(b *testing.B) {
 		b.SetBytes(int64(len(content)))
 		for b.Loop() {
-			r := scanner{separator: ',', in: strings.NewReader(content)}
+			r := scanner{separator: ",", in: strings.NewReader(content)}
 			for err := error(nil); err == nil; {
 				_, err = r.read()
 			}
@@ -151,7 +151,7 @@ func TestStrayQuotes(t *testing.T) {
 		"\"5\" x 7\",\"5\"\" x 7\"\n": {`5" x 7`, `5" x 7`},
 		"\"\",\" \"\n":                {"", " "},
 	} {
-		r := scanner{separator: ',', lenient: true, in: iotest.OneByteReader(strings.NewReader(content + "next,1\n"))}
+		r := scanner{separator: ",", lenient: true, in: iotest.OneByteReader(strings.NewReader(content + "next,1\n"))}
 		if got, err := r.read(); err != nil || !slices.Equal(got, want) {
 			t.Errorf("%q: %q, %v; want %q", content, got, err, want)
 		}

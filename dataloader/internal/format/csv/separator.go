@@ -8,10 +8,43 @@ import (
 
 	"github.com/weir-ml/weir/dataloader/internal/dialect"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
+	"github.com/weir-ml/weir/internal/text/lazyregexp"
 )
 
-// separators are the characters that may separate fields.
-const separators = dialect.Separators
+// separators are the separators that a reader detects by itself.
+var separators = strings.Split(dialect.Separators, "")
+
+// hiveSeparator and doubleColon are the separators of Hive's text files and of MovieLens.
+const (
+	hiveSeparator = "\x01"
+	doubleColon   = "::"
+)
+
+// FindRareSeparator returns the separator of a table that starts with text if a reader would not detect it, or else "". width is
+// the number of columns, or 0 if that is unknown.
+func FindRareSeparator(text string, width int, options tabular.FileOptions) string {
+	s := newScanner(strings.NewReader(text), options)
+	s.lenient = true
+	fits := func(separator string) bool {
+		first, second := s.peek(separator)
+		isRegular := second == nil || (s.minFields == len(first) && s.maxFields == len(first))
+		return len(first) > 1 && isRegular && (width == 0 || len(first) == width)
+	}
+	_, usual, _ := s.trySeparators()
+	switch {
+	case fits(hiveSeparator):
+		return hiveSeparator
+	case slices.ContainsFunc(usual, fits):
+		return ""
+	case fits(doubleColon):
+		return doubleColon
+	}
+	// Without a number, the spaces may be those of one column of text.
+	if _, second := s.peek(spaces); usual == nil && fits(spaces) && slices.ContainsFunc(second, isNumber) && !dialect.IsLibSVM(text) {
+		return spaces
+	}
+	return ""
+}
 
 // detectSeparator determines the field separator from the header alone, so that all readers of a file agree regardless
 // of its records:
@@ -22,42 +55,44 @@ const separators = dialect.Separators
 // An ambiguous header is an error: two other candidates split it, or a semicolon or tab yields as many names as a
 // comma. A vertical bar next to commas is not ambiguous, because names such as genre=a|b are common. Quoted text is
 // never split. hasRawColumn, which means that a model expects raw text, only selects the advice in an error.
-func detectSeparator(name string, s *scanner, lenient, hasRawColumn bool) (byte, error) {
+func detectSeparator(name string, s *scanner, lenient, hasRawColumn bool) (string, error) {
 	names, found, second := s.trySeparators()
 	s.lenient = lenient
 	if len(found) == 0 && lenient { // A name may contain a stray quote.
 		names, found, second = s.trySeparators()
 	}
 	switch {
+	case dialect.IsLibSVM(s.text):
+		return "", errLibSVM(name)
 	case len(found) == 0 && second > 1 && hasRawColumn:
-		return 0, fmt.Errorf("%s: the header has one column, but a later line has %d; "+
+		return "", fmt.Errorf("%s: the header has one column, but a later line has %d; "+
 			"if a value contains one of , ; | or a tab, put it in double quotes", name, second)
 	case len(found) == 0 && second > 1:
-		return 0, fmt.Errorf("%s: the first line has one field, but a later line has %d; delete the lines above the header, or set read: {skip_rows: N}; "+
+		return "", fmt.Errorf("%s: the first line has one field, but a later line has %d; delete the lines above the header, or set read: {skip_rows: N}; "+
 			"for a single column with decimal commas, set read: {separator: \";\"}", name, second)
 	case len(found) == 0 && s.isSpaceSeparated():
-		return 0, fmt.Errorf("%s: the columns are separated by spaces; use commas, as in a,b,c", name)
+		return "", errSpaces(name)
 	case len(found) == 0:
-		return ',', nil // The file has one column, or a malformed header, which readHeader reports.
-	case IsTSV(name) && names['\t'] > 1:
-		return '\t', nil
-	case found[0] == ',':
-		for _, other := range []byte(";\t") {
-			if names[other] >= names[','] {
-				return 0, errAmbiguousSeparator(name, ',', other)
+		return ",", nil // The file has one column, or a malformed header, which readHeader reports.
+	case IsTSV(name) && names["\t"] > 1:
+		return "\t", nil
+	case found[0] == ",":
+		for _, other := range []string{";", "\t"} {
+			if names[other] >= names[","] {
+				return "", errAmbiguousSeparator(name, ",", other)
 			}
 		}
 	case len(found) > 1:
-		return 0, errAmbiguousSeparator(name, found[0], found[1])
+		return "", errAmbiguousSeparator(name, found[0], found[1])
 	}
 	return found[0], nil
 }
 
 // trySeparators splits the header with each candidate separator. It returns the number of names that each candidate
 // yields, the candidates that yield more than one name, and the largest number of fields in any of the next records.
-func (s *scanner) trySeparators() (names map[byte]int, found []byte, below int) {
-	names = make(map[byte]int, len(separators))
-	for _, separator := range []byte(separators) {
+func (s *scanner) trySeparators() (names map[string]int, found []string, below int) {
+	names = make(map[string]int, len(separators))
+	for _, separator := range separators {
 		header, _ := s.peek(separator)
 		names[separator] = len(header)
 		if len(header) > 1 {
@@ -69,14 +104,14 @@ func (s *scanner) trySeparators() (names map[byte]int, found []byte, below int) 
 }
 
 // separatorFor returns the candidate that splits the first record into one field per column.
-func separatorFor(name string, s *scanner, columns []string, candidates string) (byte, error) {
+func separatorFor(name string, s *scanner, columns, candidates []string) (string, error) {
 	found := 0
-	for _, separator := range []byte(candidates) {
+	for _, separator := range candidates {
 		fields, _ := s.peek(separator)
 		hasBlankSurplus := len(fields) > len(columns) && !slices.ContainsFunc(fields[len(columns):], tabular.IsNonBlank)
 		if len(fields) == len(columns) || (s.lenient && hasBlankSurplus) {
 			if len(columns) > 1 && slices.Equal(fields, columns) {
-				return 0, fmt.Errorf("%s: the file already has a header line; do not specify the column names again", name)
+				return "", fmt.Errorf("%s: the file already has a header line; do not specify the column names again", name)
 			}
 			return separator, nil
 		}
@@ -84,23 +119,47 @@ func separatorFor(name string, s *scanner, columns []string, candidates string) 
 	}
 	switch {
 	case found == 0 && strings.TrimSpace(s.text) == "":
-		return 0, &tabular.EmptyFileError{Text: name + " is empty"}
-	case s.isSpaceSeparated():
-		return 0, fmt.Errorf("%s: the columns are separated by spaces; use commas, as in 1,2,3", name)
+		return "", &tabular.EmptyFileError{Text: name + " is empty"}
+	case dialect.IsLibSVM(s.text):
+		return "", errLibSVM(name)
+	case found == 1 && s.isSpaceSeparated():
+		return "", errSpaces(name)
 	}
 	const maxListed = 8
-	return 0, fmt.Errorf("%s: the first record has %d values, but there are %d columns: %s",
-		name, found, len(columns), strings.Join(columns[:min(len(columns), maxListed)], ", "))
+	return "", fmt.Errorf("%s: the first record has %d values, but there are %d columns: %s%s",
+		name, found, len(columns), strings.Join(columns[:min(len(columns), maxListed)], ", "), s.separatorAdvice(len(columns)))
 }
 
-// firstLineHasAny reports whether the first line contains one of the names, with any separator. It ignores case: such a
+var punctuation = lazyregexp.New(`[^\pL\pN\s"._-]+`)
+
+// separatorAdvice proposes the punctuation that divides the first record into width fields, if there is any.
+func (s *scanner) separatorAdvice(width int) string {
+	const maxTried = 20
+	line, _, _ := strings.Cut(strings.TrimSpace(s.text), "\n")
+	for _, separator := range punctuation().FindAllString(line, maxTried) {
+		if first, _ := s.peek(separator); len(first) == width {
+			return fmt.Sprintf("; if %q separates the values, set read: {separator: %[1]q}", separator)
+		}
+	}
+	return ""
+}
+
+func errLibSVM(name string) error {
+	return fmt.Errorf("%s is in the LibSVM format; set read: {format: libsvm}", name)
+}
+
+func errSpaces(name string) error {
+	return fmt.Errorf("%s: the columns are separated by spaces; set read: {separator: space}", name)
+}
+
+// firstLineHasAny reports whether the first line contains one of the names, with any candidate. It ignores case: such a
 // line is still a header, and binding the columns then reports the mismatch.
-func (s *scanner) firstLineHasAny(names []string) bool {
+func (s *scanner) firstLineHasAny(names, candidates []string) bool {
 	isName := func(field string) bool {
 		field = strings.TrimSpace(field)
 		return slices.ContainsFunc(names, func(name string) bool { return strings.EqualFold(name, field) })
 	}
-	return slices.ContainsFunc([]byte(separators), func(separator byte) bool {
+	return slices.ContainsFunc(candidates, func(separator string) bool {
 		first, _ := s.peek(separator)
 		return slices.ContainsFunc(first, isName)
 	})
@@ -114,9 +173,9 @@ func (s *scanner) isSpaceSeparated() bool {
 	return len(values) > 1 && len(strings.Fields(first)) == len(values) && slices.ContainsFunc(values, isNumber)
 }
 
-func errAmbiguousSeparator(name string, a, b byte) error {
+func errAmbiguousSeparator(name string, a, b string) error {
 	return fmt.Errorf("%s: the separator is ambiguous, because the header contains both %q and %q; "+
-		"quote the names that contain one of them, or set read: {separator: %q}", name, a, b, strings.Replace(string(b), "\t", "tab", 1))
+		"quote the names that contain one of them, or set read: {separator: %q}", name, a[0], b[0], strings.Replace(b, "\t", "tab", 1))
 }
 
 // peekedRecords is the number of records after the first that peek examines. Titles rarely have more lines.
@@ -124,7 +183,7 @@ const peekedRecords = 10
 
 // peek returns the fields of the first record and of the next non-blank one, using the given separator. A record that
 // cannot be parsed yields nil. The scanner stays positioned before the first record.
-func (s *scanner) peek(separator byte) (first, second []string) {
+func (s *scanner) peek(separator string) (first, second []string) {
 	s.separator = separator
 	fields, err := s.parseRecord()
 	for errors.Is(err, errNeedMore) && s.fill() == nil {

@@ -1,7 +1,6 @@
 package csv
 
 import (
-	"bufio"
 	"strings"
 	"testing"
 
@@ -27,14 +26,11 @@ func TestSeparatorIsDetectedFromHeader(t *testing.T) {
 		{"a.csv", "Sales,,\n,,\na,b,c\n", "a.csv: columns 2 and 3 have no name"},
 		{"a.csv", "# Sales\n# 2024\na,b,c\n1,2,3\n", "a.csv: the first line has one field, but a later line has 3"},
 		{"a.csv", "Sales,,\na,b,c\n", "a.csv: columns 2 and 3 have no name"},
-		{"a.csv", "\xff\xfea\x00,\x00b\x00", "a/b"},
-		{"a.csv", "a\x00,\x00b\x00", "a/b"},
-		{"a.csv", "\xfe\xff\x00a\x00,\x00b", "a/b"},
 		{"a.csv", "a;27\" b;c\n", "a/27\" b/c"},
 		{"a.csv", "a,b,,\n1,2,,\n", "a/b"},
 		{"a.csv", "{\"a\": 1, \"b\": 2}\n", "a.csv contains JSON"},
 	} {
-		r, err := NewReader(c.name, tabular.ToUTF8(bufio.NewReader(strings.NewReader(c.content))), newestRules, tabular.FileOptions{})
+		r, err := NewReader(c.name, strings.NewReader(c.content), newestRules, tabular.FileOptions{})
 		if err != nil {
 			if !strings.Contains(err.Error(), c.want) {
 				t.Errorf("%q: error %v, want %q", c.content, err, c.want)

@@ -17,7 +17,10 @@ func (c *Reader) skipLine(numFields int, excluded string) (size int) {
 	line, _, isWhole := strings.Cut(s.text[s.pos:], "\n")
 	fields := strings.TrimSuffix(line, "\r")
 	if !isWhole || !s.isValidUTF8 || c.lines != nil || numFields < 2 || numFields != len(c.Header)-len(c.Constants) ||
-		c.options.FooterLine > 0 || strings.Count(fields, string(s.separator)) != numFields-1 {
+		s.separator == spaces || strings.Count(fields, s.separator) != numFields-1 {
+		return 0
+	}
+	if c.options.TotalLines != nil || c.filler.mayStart(fields) {
 		return 0
 	}
 	for i := range len(excluded) { // This is faster than strings.ContainsAny.

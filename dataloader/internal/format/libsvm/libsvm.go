@@ -11,6 +11,7 @@
 package libsvm
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -30,6 +31,10 @@ type source struct {
 	list      int   // index of the features column, or -1
 	indexes   []byte
 	indexBits int // width of a feature index; see edition.WideIndexes
+
+	trained *tabular.IndexRange // nil unless the file is read for a model
+	hasZero bool                // a record has had feature 0
+	highest uint64              // the highest index so far
 }
 
 // Names of the columns other than f0, f1, ….
@@ -41,16 +46,19 @@ const (
 	unresolved = -2
 )
 
-// NewReader returns a reader for LibSVM text. name is used in messages.
-func NewReader(name string, content io.Reader) (*tabular.RowReader, error) {
-	r := tabular.NewNamedReader(name, &source{LineReader: tabular.NewLineReader(name, content)})
+// NewReader returns a reader for LibSVM text. name is used in messages. If trained is not nil, the reader fails if the file counts
+// its features from another number than a model's training files.
+func NewReader(name string, content io.Reader, trained *tabular.IndexRange) *tabular.RowReader {
+	r := tabular.NewNamedReader(name, &source{LineReader: tabular.NewLineReader(name, content), trained: trained})
 	r.Sparse = true
-	return r, nil
+	return r
 }
 
 func (s *source) Next() error {
 	for {
-		if err := s.LineReader.Next(); err != nil {
+		if err := s.LineReader.Next(); errors.Is(err, io.EOF) {
+			return cmp.Or(s.checkOneBased(), err)
+		} else if err != nil {
 			return err
 		}
 		s.Line, _, _ = strings.Cut(s.Line, "#")
@@ -58,6 +66,15 @@ func (s *source) Next() error {
 			return nil
 		}
 	}
+}
+
+// checkOneBased rejects a whole file that lacks the first feature of a zero-based model, and has one more at the end.
+func (s *source) checkOneBased() error {
+	if s.trained == nil || s.trained.First != 0 || s.hasZero || s.highest != uint64(s.trained.Last)+1 {
+		return nil
+	}
+	return fmt.Errorf("%s: the model has the features 0 to %d, but this file has feature %d and no feature 0; "+
+		"if the file is one-based, subtract 1 from all indexes", s.Name, s.trained.Last, s.highest)
 }
 
 func (s *source) Decode(r *tabular.RowReader) error {
@@ -151,6 +168,10 @@ func (s *source) findColumn(r *tabular.RowReader, text string) (int, error) {
 	if err != nil {
 		return 0, err
 	}
+	if index == 0 && s.trained != nil && s.trained.First == 1 {
+		return 0, errors.New("feature indexes must start at 1, but this record has feature 0; if the file is zero-based, add 1 to all indexes")
+	}
+	s.hasZero, s.highest = s.hasZero || index == 0, max(s.highest, index)
 	if index >= tabular.MaxColumns { // No column can have such a high index.
 		if r.Collect {
 			return 0, fmt.Errorf("feature %d exceeds the limit of %d columns (every index becomes a column); "+
@@ -167,9 +188,7 @@ func (s *source) findColumn(r *tabular.RowReader, text string) (int, error) {
 		}
 	}
 	if s.columns[index] == unresolved {
-		if s.columns[index], err = r.Find("f0"); s.columns[index] < 0 && r.Rules.Requested != nil && r.Index("f1") >= 0 {
-			return 0, errors.New("feature indexes must start at 1, but this record has feature 0; if the file is zero-based, add 1 to all indexes")
-		}
+		s.columns[index], err = r.Find("f0")
 	}
 	return s.columns[index], err
 }

@@ -20,10 +20,7 @@ func TestReadStrings(t *testing.T) {
 		"comments and qid":       {"# title\n1 qid:7 1:4 # 2:5\n", []string{"label", "f1"}, [][]string{{"1", "4"}}},
 		"zero-based":             {"1 0:2 1:3", []string{"label", "f0", "f1"}, [][]string{{"1", "2", "3"}}},
 	} {
-		r, err := NewReader("a", strings.NewReader(c.content))
-		if err != nil {
-			t.Fatalf("%s: %v", name, err)
-		}
+		r := NewReader("a", strings.NewReader(c.content), nil)
 		for _, want := range c.want {
 			if got, err := r.ReadStrings(); err != nil || !slices.Equal(got, want) {
 				t.Errorf("%s: got %q, error %v, want %q", name, got, err, want)
@@ -36,10 +33,7 @@ func TestReadStrings(t *testing.T) {
 }
 
 func TestReadingContinuesAfterInvalidRecord(t *testing.T) {
-	r, err := NewReader("a", strings.NewReader("1 x:1\n0 1:2\n"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	r := NewReader("a", strings.NewReader("1 x:1\n0 1:2\n"), nil)
 	var invalid *tabular.RecordError
 	if _, err := r.ReadStrings(); !errors.As(err, &invalid) || !strings.HasPrefix(err.Error(), "a:1: ") {
 		t.Errorf("got error %v, want a RecordError for line 1", err)

@@ -12,9 +12,8 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/internal/model/forest"
+	"github.com/weir-ml/weir/internal/text/textfile"
 )
-
-const byteOrderMark = "\ufeff"
 
 // The keys that Load applies or that no prediction depends on. A blank line has the empty key.
 var (
@@ -30,7 +29,7 @@ var (
 
 // Detect reports whether a file that begins with prefix is a LightGBM model.
 func Detect(prefix []byte) bool {
-	prefix = bytes.TrimPrefix(prefix, []byte(byteOrderMark))
+	prefix = textfile.TrimMark(prefix)
 	return bytes.HasPrefix(prefix, []byte("tree\n")) || bytes.HasPrefix(prefix, []byte("tree\r\n"))
 }
 
@@ -45,7 +44,7 @@ func Load(content []byte) (*forest.Imported, error) {
 		return nil, damaged(`its first line is not "tree"`)
 	}
 	// LightGBM writes LF and counts it in tree_sizes. Git and editors on Windows convert it.
-	text := strings.ReplaceAll(strings.TrimPrefix(string(content), byteOrderMark), "\r\n", "\n")
+	text := strings.ReplaceAll(string(textfile.TrimMark(content)), "\r\n", "\n")
 	body, trailer, complete := strings.Cut(text, "\nend of trees\n")
 	if !complete {
 		return nil, damaged(`the line "end of trees" is missing`)

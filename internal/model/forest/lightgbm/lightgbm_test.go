@@ -25,7 +25,7 @@ func TestLoadReadsColumns(t *testing.T) {
 	if age.Name != "age" || age.Categorical || !city.Categorical || city.Categories[1] != "Oslo" || store.Categories[2] != "35" || m.NumClasses() != 2 {
 		t.Errorf("got %+v and %d classes", m.Features, m.NumClasses())
 	}
-	windows, err := Load([]byte(byteOrderMark + strings.ReplaceAll(sample, "\n", "\r\n")))
+	windows, err := Load([]byte("\ufeff" + strings.ReplaceAll(sample, "\n", "\r\n")))
 	if err != nil || !reflect.DeepEqual(windows, m) {
 		t.Errorf("a byte order mark and CRLF change the model: %v", err)
 	}

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"math"
 	"strconv"
+
+	"github.com/weir-ml/weir/internal/text/textfile"
 )
 
 // A document is JSON or UBJSON, decoded to map[string]any, []any, string, float64 and nil. A boolean is 0 or 1, and a
@@ -26,7 +28,7 @@ type parser struct {
 
 // parseDocument decodes a file whose top level is an object.
 func parseDocument(content []byte) (any, error) {
-	p := &parser{data: bytes.TrimPrefix(content, []byte(byteOrderMark))}
+	p := &parser{data: textfile.TrimMark(content)}
 	var document any
 	if isUBJSON(p.data) {
 		document = p.binaryValue(p.byte(), 0)

@@ -13,9 +13,8 @@ import (
 
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/model/forest"
+	"github.com/weir-ml/weir/internal/text/textfile"
 )
-
-const byteOrderMark = "\ufeff"
 
 // DetectUBJSON reports whether a file that begins with prefix is a model in UBJSON.
 func DetectUBJSON(prefix []byte) bool {
@@ -26,7 +25,7 @@ func DetectUBJSON(prefix []byte) bool {
 // DetectJSON reports whether a file that begins with prefix is a model in JSON: an object whose first key is "learner"
 // or, if another tool has reordered the keys, "version".
 func DetectJSON(prefix []byte) bool {
-	p := &parser{data: bytes.TrimPrefix(prefix, []byte(byteOrderMark))}
+	p := &parser{data: textfile.TrimMark(prefix)}
 	if !p.acceptToken('{') || !p.acceptToken('"') {
 		return false
 	}

@@ -37,7 +37,7 @@ func TestFormatsAgree(t *testing.T) {
 	}
 	for name, content := range map[string]string{
 		"UBJSON":                binarySample,
-		"reformatted":           byteOrderMark + strings.NewReplacer("{", "{\r\n\t", `":`, `" : `, "]}", "] }").Replace(sample) + "\r\n",
+		"reformatted":           "\ufeff" + strings.NewReplacer("{", "{\r\n\t", `":`, `" : `, "]}", "] }").Replace(sample) + "\r\n",
 		"NaN at category split": strings.ReplaceAll(sample, "1E-45", "NaN"),
 		"boolean directions":    strings.ReplaceAll(sample, `"default_left":[1,1,0`, `"default_left":[true,true,false`),
 		"scalar base score":     edit.First(sample, `"[6.45E-1]"`, `"6.45E-1"`),

@@ -17,7 +17,9 @@ func AddReadFlags(cmd *cobra.Command, header *[]string, read *dataloader.ReadOpt
 	flags.StringSliceVar(header, "header", nil, "column names, such as a,b,c, for CSV files without a header row")
 	flags.StringVar(&read.Decimal, "decimal", "", "decimal mark: '.' or ',' (default: inferred)")
 	flags.StringVar(&read.Thousands, "thousands", "", "thousands separator: '.' or ',' (default: inferred)")
-	flags.StringVar(&read.Separator, "separator", "", "field separator: ',', ';', '|' or tab (default: inferred)")
+	flags.StringVar(&read.Separator, "separator", "", `text between the fields, such as ';', '::' or '\x01', or tab or space (default: inferred)`)
+	flags.StringVar(&read.Quote, "quote", "", "none if quotes are ordinary characters, or double (default: double, unless quotes join records)")
+	flags.StringVar(&read.DuplicateFiles, "duplicate-files", "", "keep to read files with equal content several times (default: skip)")
 	flags.StringVar(&read.Sheet, "sheet", "", "sheet to read from an .xlsx file (default: the first)")
 	flags.Func("skip-rows", "`number` of lines to skip before the header (default: inferred)", func(value string) error {
 		rows, err := strconv.Atoi(value)

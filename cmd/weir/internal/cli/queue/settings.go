@@ -22,6 +22,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
 	"github.com/weir-ml/weir/coordinator/schedule"
+	"github.com/weir-ml/weir/internal/text/textfile"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -88,8 +89,8 @@ func readQueueSettings(path string) (*weirv1.QueueSettings, error) {
 
 func parseQueueSettings(name string, content []byte) (*weirv1.QueueSettings, error) {
 	var file queueFile
-	content = bytes.ReplaceAll(bytes.TrimPrefix(content, []byte("\ufeff")), []byte("\r\n"), []byte("\n"))
-	decoder := yaml.NewDecoder(bytes.NewReader(content), yaml.Strict())
+	text := strings.ReplaceAll(textfile.Decode(string(content)), "\r\n", "\n")
+	decoder := yaml.NewDecoder(strings.NewReader(text), yaml.Strict())
 	if err := decoder.Decode(&file); errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("%s is empty; to restore the defaults, use a file that contains {}", name)
 	} else if err != nil {
