@@ -261,7 +261,7 @@ func openSplitter(ctx context.Context, open Opener, d Description, numericLabels
 		return nil, err
 	}
 	if format == formatLibSVM && d.Edition.Has(edition.CheckedIndexes) {
-		requireIndexes(all[len(files):], trainedIndexes(s.discovered, false))
+		requireIndexes(all[len(files):], model.IndexesOf(s.discovered))
 	}
 	s.partitionDates = s.findPartitionDates(files)
 	s.files, err = s.attachBlocks(ctx, open, all)

@@ -64,6 +64,9 @@ func (s Schema) join(earlier Schema, isProgram bool) (next Schema, notes []strin
 	if err := CheckUnits(earlier.Durations, s.Durations); err != nil {
 		return s, nil, fmt.Errorf("from: %w", err)
 	}
+	if err := s.checkIndexes(earlier); err != nil && s.Edition.Has(edition.CheckedIndexes) {
+		return s, nil, err
+	}
 	next = s
 	note := func(format string, args ...any) { notes = append(notes, fmt.Sprintf(format, args...)) }
 

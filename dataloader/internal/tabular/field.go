@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 
 	"github.com/weir-ml/weir/dataloader/internal/datatype"
+	"github.com/weir-ml/weir/model"
 )
 
 // Storage is the type in which a typed format stores a column.
@@ -61,7 +62,7 @@ type FileOptions struct {
 	// TotalLines are the ascending lines of the rows that hold the sums of others.
 	TotalLines []int `json:"total_lines,omitempty"`
 	// Indexes is set for a LibSVM file that is read for a model.
-	Indexes *IndexRange `json:"indexes,omitempty"`
+	Indexes *model.IndexRange `json:"indexes,omitempty"`
 	// CarriageReturns means that lines end in a carriage return alone.
 	CarriageReturns bool `json:"carriage_returns,omitempty"`
 	// DecimalComma and DecimalPoint are the indexes of the columns whose numbers are rewritten to the form 1234.5.
@@ -84,12 +85,6 @@ const (
 	QuoteNone   = "none"
 	QuoteDouble = "double"
 )
-
-// IndexRange has the lowest and the highest index of a model's LibSVM features.
-type IndexRange struct {
-	First int `json:"first"`
-	Last  int `json:"last"`
-}
 
 // Constant is a column that a file does not store: a partition column, or one that only other files have.
 type Constant struct {

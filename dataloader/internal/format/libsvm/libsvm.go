@@ -20,6 +20,7 @@ import (
 
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/model"
 )
 
 // source decodes one line per record.
@@ -32,7 +33,7 @@ type source struct {
 	indexes   []byte
 	indexBits int // width of a feature index; see edition.WideIndexes
 
-	trained *tabular.IndexRange // nil unless the file is read for a model
+	trained *model.IndexRange // nil unless the file is read for a model
 	hasZero bool                // a record has had feature 0
 	highest uint64              // the highest index so far
 }
@@ -48,7 +49,7 @@ const (
 
 // NewReader returns a reader for LibSVM text. name is used in messages. If trained is not nil, the reader fails if the file counts
 // its features from another number than a model's training files.
-func NewReader(name string, content io.Reader, trained *tabular.IndexRange) *tabular.RowReader {
+func NewReader(name string, content io.Reader, trained *model.IndexRange) *tabular.RowReader {
 	r := tabular.NewNamedReader(name, &source{LineReader: tabular.NewLineReader(name, content), trained: trained})
 	r.Sparse = true
 	return r

@@ -1,6 +1,7 @@
 package cmdline
 
 import (
+	"errors"
 	"regexp"
 	"strconv"
 	"strings"
@@ -37,4 +38,12 @@ func AsReadFlags(text string) string {
 		match := readAdvice.FindStringSubmatch(setting)
 		return "--" + strings.ReplaceAll(match[1], "_", "-") + " " + match[2]
 	})
+}
+
+// WithReadFlags applies AsReadFlags to an error, which may be nil.
+func WithReadFlags(err error) error {
+	if err == nil || AsReadFlags(err.Error()) == err.Error() {
+		return err
+	}
+	return errors.New(AsReadFlags(err.Error()))
 }

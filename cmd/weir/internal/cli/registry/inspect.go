@@ -2,7 +2,6 @@ package registry
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"math"
@@ -110,11 +109,8 @@ func inspectFiles(ctx context.Context, names []string, opts readOptions, out io.
 	}
 	inputs := source.New(nil, nil)
 	table, err := inputs.Table(ctx, edition.Newest, dataloader.Preparation{ReadOptions: opts.read, Header: opts.header}, names...)
-	if err != nil && strings.Contains(err.Error(), "read: {") {
-		err = errors.New(cmdline.AsReadFlags(err.Error()))
-	}
 	if err != nil {
-		return nil, nil, exitcode.Wrap(exitcode.Usage, err)
+		return nil, nil, exitcode.Wrap(exitcode.Usage, cmdline.WithReadFlags(err))
 	}
 	for _, f := range table.Files {
 		files = append(files, f.Path)
@@ -126,9 +122,14 @@ func inspectFiles(ctx context.Context, names []string, opts readOptions, out io.
 	profile, err = dataloader.Look{Records: opts.records, Header: opts.header}.InspectFiles(ctx, progress.Open, table.Files, table.Notes)
 	progress.Clear()
 	if err != nil {
-		return nil, nil, exitcode.Wrap(exitcode.Usage, err)
+		return nil, nil, exitcode.Wrap(exitcode.Usage, cmdline.WithReadFlags(err))
 	}
-	output.Warnings(out, profile.Notes[len(table.Notes):])
+	for _, note := range profile.Notes[len(table.Notes):] {
+		fmt.Fprintf(out, "warning: %s\n", cmdline.AsReadFlags(note))
+	}
+	for i, problem := range profile.Errors {
+		profile.Errors[i] = cmdline.AsReadFlags(problem)
+	}
 	return files, profile, nil
 }
 

@@ -247,11 +247,7 @@ func (s *recordSource) read(ctx context.Context, p *predictor, visit func(fields
 	}
 	reading := s.reading
 	reading.Inputs, reading.Verbatim = p.columns(), p.rawColumns()
-	err := reading.ReadRecords(ctx, s.open, s.file, p.jsonColumns(), warn, visit)
-	if err != nil && cmdline.AsReadFlags(err.Error()) != err.Error() {
-		return errors.New(cmdline.AsReadFlags(err.Error()))
-	}
-	return err
+	return cmdline.WithReadFlags(reading.ReadRecords(ctx, s.open, s.file, p.jsonColumns(), warn, visit))
 }
 
 // withInputOrder adds the order of the inputs to the error of a command-line value. It is often not that of the training data.
