@@ -110,9 +110,10 @@ func TestGeneratedLogsHaveOneMeaningInEveryInterface(t *testing.T) {
 	if err := json.Unmarshal([]byte(c.outputOrFail(t, "api", "/endpoints/notations/predict", "--data", string(body))), &served); err != nil {
 		t.Fatal(err)
 	}
-	var want []float32
+	var want, highest []float32
 	for _, result := range served.Results {
 		want = append(want, result.Probabilities["1"])
+		highest = append(highest, max(result.Probabilities["0"], result.Probabilities["1"]))
 	}
 	results := make(map[string][]string)
 	for name := range logs {
@@ -123,10 +124,10 @@ func TestGeneratedLogsHaveOneMeaningInEveryInterface(t *testing.T) {
 		if got := lastColumn(t, c.outputOrFail(t, "run", "fetch", run.ID, "predict.table", "-")); len(got) != len(clicks) || !slices.Equal(got, want) {
 			t.Errorf("%s: the step predicts %.100s, and the endpoint %.100s", name, fmt.Sprint(got), fmt.Sprint(want))
 		}
-		var printed struct{ Probabilities [][]float32 }
+		var printed struct{ Probabilities []float32 } // of the predicted class
 		err := json.Unmarshal([]byte(c.outputOrFail(t, "predict", "notations", "--file", path, "-o", "json")), &printed)
-		if err != nil || !slices.EqualFunc(printed.Probabilities, want, func(both []float32, p float32) bool { return both[1] == p }) {
-			t.Errorf("%s: the CLI predicts %.100s (%v), and the endpoint %.100s", name, fmt.Sprint(printed), err, fmt.Sprint(want))
+		if err != nil || !slices.Equal(printed.Probabilities, highest) {
+			t.Errorf("%s: the CLI predicts %.100s (%v), and the endpoint %.100s", name, fmt.Sprint(printed), err, fmt.Sprint(highest))
 		}
 	}
 	if len(results) != 1 {
