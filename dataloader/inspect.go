@@ -47,7 +47,7 @@ type Profile struct {
 type Column struct {
 	Name string `json:"name"`
 	// Type is the type of nearly all values: "integer", "number", "date", "time", "list", "text", "structure", or "" if
-	// all are missing. Times without a time of day are dates, and strings are lists if many of them contain a |. A list
+	// all are missing. Times without a time of day are dates, and strings are lists if they have a usual notation. A list
 	// counts as one value. No other statistics are computed for structures.
 	Type string `json:"type"`
 	// Odd is the number of values that are not numbers in a mostly numeric column, or not times in a column of mostly
@@ -83,6 +83,8 @@ type Column struct {
 	// Length is the common length of the column's lists if they are vectors, that is, lists of decimals. Each element
 	// is then a numeric column, unless a category reads the list.
 	Length int `json:"length,omitempty"`
+	// Separator separates the elements of a column of lists. It is empty for bars, brackets and typed lists.
+	Separator string `json:"separator,omitempty"`
 	// Stamps means that the numbers look like Unix timestamps, in seconds or a finer unit. Time functions accept them.
 	Stamps bool `json:"stamps,omitempty"`
 	// Thousands is an example, such as 18.866, from a column whose points are read as decimal points but may be

@@ -76,7 +76,7 @@ type markerProfile struct {
 func (c *columnProfiler) describeMarkers(records int) markerProfile {
 	m := markerProfile{words: c.shortWords, placeholders: c.placeholderCounts}
 	markers, numMarked := c.shortWords.recurring()
-	if len(markers) == 0 || len(markers) > maxColumnMarkers || c.numLists > 0 {
+	if len(markers) == 0 || len(markers) > maxColumnMarkers || c.lists.numBars > 0 {
 		return m
 	}
 	rest := *c

@@ -26,6 +26,8 @@ type Preparation struct {
 	Header []string
 	// Verbatim names columns whose values are never rewritten.
 	Verbatim []string
+	// Lists names columns of lists, in which 101,205 and 101 205 are two values and not a formatted number.
+	Lists []string
 	// Trained, if not nil, has the settings with which a model's training files were read. They apply to the files that
 	// need them; see recall. Inputs names columns of that model, by which a header line is recognized.
 	Trained *model.ReadSettings
@@ -269,7 +271,7 @@ func (s *fileSample) sniff(name string, text io.Reader, rules tabular.Rules) io.
 		}
 		for i, value := range fields {
 			value = strings.TrimSpace(value)
-			if !missing(value) && !(rules.IsSheet && tabular.IsJSONNumber(value)) {
+			if !missing(value) && !slices.Contains(s.Lists, s.header[i]) && !(rules.IsSheet && tabular.IsJSONNumber(value)) {
 				s.columns[i].Add(value)
 			}
 		}
@@ -332,7 +334,7 @@ func (s *fileSample) chooseMarks(table dialect.Evidence) {
 			indexes, names = &s.options.DecimalComma, &commas
 		}
 		switch {
-		case slices.Contains(s.Verbatim, s.header[i]):
+		case slices.Contains(s.Verbatim, s.header[i]), slices.Contains(s.Lists, s.header[i]):
 		case d.Ambiguous != "":
 			ambiguous = append(ambiguous, s.header[i])
 			if example == "" {

@@ -35,8 +35,7 @@ type columnProfiler struct {
 	times                           timeProfiler
 	timestamps                      timeProfiler // numbers that are also times, such as 20060102
 	words                           int          // total words in all strings
-	numLists                        int          // records with a string that contains |
-	vectors                         tabular.ListStats
+	lists                           listProfiler
 	allIntegers                     bool         // All numbers are integers.
 	hasLeadingZero                  bool         // Some number has a leading zero.
 	shape                           tabular.Kind // List or Nested, if the file declares it
@@ -96,12 +95,8 @@ func (c *columnProfiler) add(text string, locate func(error) string) {
 		c.firstNonTime = locate(err)
 	}
 	if !isTime && !isNumber {
-		c.shortWords.add(text)
+		c.shortWords.add(c.lists.add(text))
 		c.words += strings.Count(text, " ") + 1
-		if strings.Contains(text, tabular.ListSeparator) {
-			c.numLists++
-			c.vectors.Add(text)
-		}
 	}
 }
 
@@ -181,8 +176,8 @@ func (c *columnProfiler) describe(records int) Column {
 	c.values.describeSpellings(&column)
 	if c.shape == tabular.List && c.numPresent > 0 {
 		column.Type = TypeList
-		if c.numLists == c.numPresent {
-			column.Length = c.vectors.VectorLength()
+		if c.lists.numBars == c.numPresent {
+			column.Length = c.lists.vectors.VectorLength()
 		}
 		return column
 	}
@@ -220,8 +215,9 @@ func (c *columnProfiler) describe(records int) Column {
 	default:
 		column.Type = TypeText
 		column.MissingCodes = c.markerCounts[model.AmbiguousMarker]
-		if 4*c.numLists > c.numPresent {
-			column.Type = TypeList
+		if separator, isList := c.lists.notation(c.numPresent); isList {
+			column.Type, column.Separator = TypeList, separator
+			column.Odd, column.FirstOdd = 0, "" // The numbers are lists of one element.
 		} else {
 			column.Words = float64(c.words) / float64(c.numPresent)
 		}

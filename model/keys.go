@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/kernel/random"
 	"github.com/weir-ml/weir/internal/text/canonical"
+	"github.com/weir-ml/weir/internal/text/listtext"
 )
 
 // Keys computes the embedding keys of records from their fields. Data loading and serving both use it, so a record
@@ -253,11 +254,14 @@ func (k *Keys) countSpellings(b *keyColumn, field string) {
 
 // setList parses the elements of list term j. It trims spaces, and skips missing values unless the term keeps gaps.
 func (k *Keys) setList(b *keyColumn, j int, field string) error {
+	if b.terms[j].readsNotations && listtext.IsAbbreviated(field) {
+		return fmt.Errorf("NumPy has abbreviated the list %.60q, so most of its values are lost; convert arrays with tolist() before writing them", field)
+	}
 	list := b.lists[j][:0]
 	for text := range b.terms[j].elements(field) {
 		text = strings.TrimSpace(text)
 		isMissing := k.markers.Missing(text, b.isQuantity)
-		if isMissing && (!b.terms[j].keepsGaps || len(text) == len(field)) { // A missing field is an empty list.
+		if isMissing && !b.terms[j].keepsGaps {
 			continue
 		}
 		if len(list) == MaxListValues {
@@ -269,9 +273,12 @@ func (k *Keys) setList(b *keyColumn, j int, field string) error {
 		}
 		value, err := b.terms[j].Text(text)
 		if err != nil {
-			return err
+			return b.terms[j].withSeparatorAdvice(err, text)
 		}
 		list = append(list, value)
+	}
+	if len(list) == 1 && list[0] == missingValue { // A missing field is an empty list.
+		list = list[:0]
 	}
 	b.lists[j], b.values[j] = list, uint64(len(list))
 	return nil

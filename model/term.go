@@ -14,6 +14,7 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/text/canonical"
 	"github.com/weir-ml/weir/internal/text/datetime"
+	"github.com/weir-ml/weir/internal/text/listtext"
 	"github.com/weir-ml/weir/model/internal/binning"
 )
 
@@ -30,8 +31,9 @@ import (
 //	exact(version)                 the verbatim string, so that 1.1 and 1.10 differ
 //
 // each(genres) treats a field such as "comedy|drama" as a list. The record has one key per element, and the model uses
-// the mean of their rows. The separator is |, unless another is given, as in each(genres, ";"). words(message) is the
-// list of the words of a text. A function of a list, such as hash(each(genres), 1000), applies to each element.
+// the mean of their rows. The separator is |, unless another is given, as in each(genres, ";"). Lists in brackets
+// need none; see listtext.Elements. words(message) is the list of the words of a text.
+// A function of a list, such as hash(each(genres), 1000), applies to each element.
 type Term struct {
 	Column string
 	// Separator separates the elements of a list. It is empty for a single value.
@@ -58,12 +60,14 @@ type Term struct {
 	readsFloats bool
 	// keepsGaps makes a missing value keep its position in a list, which aligns parallel lists.
 	keepsGaps bool
+	// readsNotations is set for each() from edition.ListNotations on.
+	readsNotations bool
 }
 
 // eachFunction is the function that splits a field into a list, and eachSeparator is its default separator.
 const (
 	eachFunction  = "each"
-	eachSeparator = "|"
+	eachSeparator = listtext.Bar
 )
 
 // The functions of a term.
@@ -90,6 +94,9 @@ func (t Term) IsList() bool { return t.Separator != "" }
 // KeepsGaps reports whether a missing value keeps its position in the term's list.
 func (t Term) KeepsGaps() bool { return t.keepsGaps }
 
+// ReadsNotations reports whether the term reads lists by the rules of edition.ListNotations.
+func (t Term) ReadsNotations() bool { return t.readsNotations }
+
 // TakesTimes reports whether the term requires a time, or a list of times.
 func (t Term) TakesTimes() bool {
 	return t.Function == elapsedFunction || slices.Contains(calendarFunctions, t.Function)
@@ -110,6 +117,7 @@ func (t Term) TakesNames() bool {
 func (t *Term) useEdition(e edition.Edition) {
 	t.equalValues = e.Has(edition.EqualValues) && t.Function != exactFunction
 	t.readsFloats = e.Has(edition.FloatsInText) && !t.Words && (t.Function == "" || t.Function == hashFunction)
+	t.readsNotations = e.Has(edition.ListNotations) && t.IsList() && !t.Words
 	if t.Function == vocabularyFunction {
 		t.known = make([]uint64, len(t.Vocabulary))
 		for i, value := range t.Vocabulary {
@@ -361,5 +369,17 @@ func (t *Term) elements(field string) iter.Seq[string] {
 	if t.Words {
 		return canonical.Words(field)
 	}
+	if t.readsNotations {
+		return listtext.Elements(field, t.Separator)
+	}
 	return strings.SplitSeq(field, t.Separator)
+}
+
+// withSeparatorAdvice extends the error for an invalid element that looks like a list with another separator.
+func (t *Term) withSeparatorAdvice(err error, element string) error {
+	separator := listtext.SeparatorIn(element)
+	if !t.readsNotations || separator == "" || t.TakesTimes() {
+		return err
+	}
+	return fmt.Errorf("%w; if %s separate the values, write each(COLUMN, %q) in 'categories'", err, listtext.Name(separator), separator)
 }

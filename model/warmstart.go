@@ -206,6 +206,7 @@ func indexOfFeature(features []Feature, f Feature) int {
 
 // canUpgrade reports whether a model of an earlier edition can continue under the edition of s. Later editions give
 // categories and classes the keys and names that they have in edition 2. Edition 2 changed the keys and names of edition 1.
+// edition.ListNotations changes only the keys of lists that earlier editions misread, whose rows are then learned again.
 func (s Schema) canUpgrade(earlier Schema) bool {
 	return earlier.Edition > edition.First && s.Edition > earlier.Edition
 }

@@ -221,6 +221,7 @@ func (in *ingester) read(ctx context.Context, path string, pending []*weirv1.Seg
 	in.index.Propose(path, in.step.StampOf(ctx, path)) // before the copy, so that a change during it is noticed
 	segment, file, err := operator.StoreSegment(ctx, in.step, path, data.Stream.Format, dataloader.Preparation{
 		ReadOptions: data.Stream.Read, Header: data.Header, Verbatim: data.Schema.RawNames(),
+		Lists: dataloader.ListColumns(data.Schema.Edition, data.Schema.Categories),
 	})
 	var invalid int
 	if err == nil && segment.Problem == "" {

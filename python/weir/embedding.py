@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 import re
 import warnings
 import weakref
@@ -371,10 +372,24 @@ def _to_string(field: object) -> str | None:
     return text
 
 
+def _split(text: str, separator: str) -> Sequence[Any]:
+    """Return the items of a list that is written as a string: `3|17`, `[3, 17]`, `['a' 'b']` or `{3,17}`."""
+    if text[:1] + text[-1:] not in ("[]", "{}") or not re.fullmatch(r"[^][{}]*", text[1:-1]):
+        return text.split(separator if separator in text else "|")
+    items: list[str | None] = []
+    bare = r"[^\s,]+" if re.fullmatch(r"\[[-+.\de\s]*\]", text) else r"[^\s,][^,]*"  # Only numbers are separated by spaces alone.
+    for item in re.findall(rf"""'(?:\\.|[^'\\])*'|"(?:\\.|[^"\\])*"|{bare}""", text[1:-1]):
+        if item[0] in "'\"" and item[1:].endswith(item[0]):
+            items.append(ast.literal_eval(item))
+        else:
+            items.append(None if item.strip() in ("null", "NULL", "None", "nan", "NaN") else item)
+    return items
+
+
 def _values(field: Any, separator: str) -> list[str | None]:
     """Return the items of a list, or of a delimited string, as strings. A missing item is None."""
     if isinstance(field, str):
-        field = field.split(separator)
+        field = _split(field.strip(), separator)
     elif not isinstance(field, Sequence) and not hasattr(field, "__array__"):
         field = [field]
     return [_to_string(value) for value in field]

@@ -4,6 +4,7 @@ import (
 	"encoding/base64"
 	"fmt"
 
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -60,6 +61,7 @@ func (q *Query) readJSON(t *inputTensor) error {
 func (q *Query) readJoined(t *inputTensor) error {
 	const separator = '|'
 	r, start := &q.reader, len(q.stringData)
+	isFirst, keepsLeadingGaps := true, q.model.edition.Has(edition.ListNotations)
 	err := r.list(func() error {
 		v, err := r.value()
 		if err != nil {
@@ -70,9 +72,10 @@ func (q *Query) readJoined(t *inputTensor) error {
 				return t.valueError(t.count-1, err)
 			}
 		}
-		if len(q.stringData) > start {
+		if len(q.stringData) > start || (!isFirst && keepsLeadingGaps) {
 			q.stringData = append(q.stringData, separator)
 		}
+		isFirst = false
 		if q.stringData, err = v.appendText(q.stringData, q.model.edition, false); err != nil {
 			return t.valueError(t.count-1, err)
 		}

@@ -70,7 +70,7 @@ func BuildCatalog(ctx context.Context, step Step, config *workflow.TrainConfig, 
 // readItems adds the records of catalog.data to a catalog.
 func readItems(ctx context.Context, step Step, config *workflow.TrainConfig, b *retrieval.Builder) error {
 	spec, schema, open := config.Model.Catalog, config.Data.Schema, step.files().Open
-	files, err := step.resolve(ctx, config.Catalog.Data, dataloader.Preparation{})
+	files, err := step.resolve(ctx, config.Catalog.Data, dataloader.Preparation{Lists: dataloader.ListColumns(schema.Edition, spec.Categories)})
 	if err != nil {
 		return err
 	}

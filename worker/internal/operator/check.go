@@ -27,6 +27,7 @@ func runCheck(ctx context.Context, step Step, config workflow.CheckConfig) (map[
 	preparation := dataloader.Preparation{ReadOptions: config.Read, Header: config.Header}
 	if config.Like != nil {
 		preparation.Verbatim = verbatimColumns(config.Like.Schema)
+		preparation.Lists = dataloader.ListColumns(config.Like.Schema.Edition, config.Like.Schema.Categories)
 	}
 	files, err := step.resolve(ctx, config.Data, preparation)
 	if err != nil {

@@ -111,6 +111,7 @@ func predictionSource(
 ) (source dataloader.Source, open dataloader.Opener, err error) {
 	schema := config.Model.Schema
 	preparation := dataloader.Preparation{ReadOptions: config.Read, Header: config.Header, Verbatim: verbatimColumns(schema)}
+	preparation.Lists = dataloader.ListColumns(schema.Edition, schema.Categories)
 	for _, input := range info.Inputs {
 		if input.Type == scoring.String {
 			preparation.Verbatim = append(preparation.Verbatim, input.Name)

@@ -154,6 +154,7 @@ func describeExported(ctx context.Context, step Step, t *model.Trained) error {
 func tableFor(ctx context.Context, step Step, name string, trained model.Trained, p dataloader.Preparation) (dataloader.Dataset, error) {
 	schema := trained.Schema
 	p.Verbatim, p.Trained = verbatimColumns(schema), schema.Read
+	p.Lists = dataloader.ListColumns(schema.Edition, schema.Categories)
 	for _, feature := range schema.Numeric() {
 		p.Inputs = append(p.Inputs, feature.Name)
 	}

@@ -270,9 +270,7 @@ func (step Step) changing(ctx context.Context, paths []string) []bool {
 func splitFirst(ctx context.Context, step Step, config workflow.SplitConfig, description *dataloader.Stream, paths []string) (map[string]any, error) {
 	var first error
 	for _, path := range paths {
-		segment, file, err := StoreSegment(ctx, step, path, description.Format, dataloader.Preparation{
-			ReadOptions: config.Read, Header: config.Header, Verbatim: config.Text,
-		})
+		segment, file, err := StoreSegment(ctx, step, path, description.Format, splitPreparation(step, config))
 		if err != nil {
 			return nil, err
 		}

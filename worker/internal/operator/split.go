@@ -21,11 +21,17 @@ const maxMeanWeight = 10.0
 // optionally a validation set.
 var Split = define("split", runSplit)
 
+// splitPreparation returns the settings with which a split reads its files.
+func splitPreparation(step Step, config workflow.SplitConfig) dataloader.Preparation {
+	lists := dataloader.ListColumns(edition.Edition(step.Spec.GetEdition()), config.Categories)
+	return dataloader.Preparation{ReadOptions: config.Read, Header: config.Header, Verbatim: config.Text, Lists: lists}
+}
+
 func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[string]any, error) {
 	if config.Follow {
 		return runFollow(ctx, step, config)
 	}
-	preparation := dataloader.Preparation{ReadOptions: config.Read, Header: config.Header, Verbatim: config.Text}
+	preparation := splitPreparation(step, config)
 	listed, err := readListing(ctx, step.Store, config.Data)
 	files, isListed := listed.Files, listed.Files != nil
 	if err == nil && !isListed {

@@ -247,6 +247,7 @@ func (s *recordSource) read(ctx context.Context, p *predictor, visit func(fields
 	}
 	reading := s.reading
 	reading.Inputs, reading.Verbatim = p.columns(), p.rawColumns()
+	reading.Lists = p.listColumns()
 	return cmdline.WithReadFlags(reading.ReadRecords(ctx, s.open, s.file, p.jsonColumns(), warn, visit))
 }
 

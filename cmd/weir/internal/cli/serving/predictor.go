@@ -192,6 +192,16 @@ func (p *predictor) rawColumns() (names []string) {
 	return names
 }
 
+// listColumns returns the names of the columns whose values are lists of categories.
+func (p *predictor) listColumns() (names []string) {
+	for _, input := range p.inputs {
+		if input.Parameters.Kind == model.KindList {
+			names = append(names, input.Name)
+		}
+	}
+	return names
+}
+
 // jsonColumns returns the names of the columns whose values are sent as JSON text.
 func (p *predictor) jsonColumns() (names []string) {
 	for _, input := range p.inputs {
