@@ -17,9 +17,6 @@ type valueCount struct {
 	textColumns int // free-text columns, whose words are the values
 }
 
-// idName matches the names of identifier columns. The last three alternatives are the names of pandas row indexes.
-var idName = lazyregexp.New(`(^|[_. -])(id|ID|Id)$|[a-z](ID|Id)$|^$|^Unnamed: 0$|^__index_level_[0-9]+__$`)
-
 // rowName matches the names of columns that are row numbers if their values are unique, even in a shuffled table or a
 // small sample of one, where countsRows cannot recognize them.
 var rowName = lazyregexp.New(`(?i)^(index|level_0|row|row[_. -]?(number|num|nr|no|names?))$`)
@@ -45,7 +42,7 @@ const (
 // classify makes a column a numeric or categorical feature, or ignores it.
 func (p *Proposal) classify(c dataloader.Column, records int, values *valueCount) {
 	numPresent := records - c.Missing
-	isNumber := (c.Type == dataloader.TypeInteger || c.Type == dataloader.TypeNumber) && !c.Stamps
+	isNumber := (c.Type == dataloader.TypeInteger || c.Type == dataloader.TypeNumber) && !hasStamps(c)
 	isCategorical := c.Type == dataloader.TypeText || (c.Type == dataloader.TypeInteger && isCategoricalInteger(c, numPresent))
 	isCategorical = isCategorical || (c.Categorical && c.Type != dataloader.TypeList)
 	var reason string
@@ -64,6 +61,7 @@ func (p *Proposal) classify(c dataloader.Column, records int, values *valueCount
 		reason = fmt.Sprintf("Row counter from %.0f to %.0f. If it is a quantity, remove it from 'ignore'.", c.Numbers.Min, c.Numbers.Max)
 	case isNumber && !isCategorical:
 		p.Features++
+		p.numberColumns = append(p.numberColumns, c)
 		if c.Outlier != nil {
 			p.numOutliers++
 			if p.numOutliers <= workflow.MaxOutlierWarnings {
@@ -90,7 +88,7 @@ func (p *Proposal) classify(c dataloader.Column, records int, values *valueCount
 		reason = "Not numeric, and a categorical column's name cannot contain *, commas or parentheses."
 	case c.Type == dataloader.TypeList:
 		values.categories += c.Distinct
-		p.Categories = append(p.Categories, Decision{What: "each(" + c.Name + ")"})
+		p.Categories = append(p.Categories, Decision{What: c.ListTerm()})
 		return
 	case c.Categorical && 2*c.Distinct <= numPresent:
 		if c.Numbers != nil {
@@ -131,7 +129,7 @@ func (p *Proposal) classify(c dataloader.Column, records int, values *valueCount
 // isCategoricalInteger reports whether an integer column holds identifiers or codes rather than quantities.
 func isCategoricalInteger(c dataloader.Column, present int) bool {
 	switch {
-	case idName().MatchString(c.Name), c.Distinct <= maxCycle && cycleName().MatchString(c.Name):
+	case isID(c) && !hasStamps(c), c.Distinct <= maxCycle && cycleName().MatchString(c.Name):
 		return true
 	case rowName().MatchString(c.Name):
 		return 10*c.Distinct > 9*present // The distinct count is an estimate and may be slightly low.

@@ -24,7 +24,7 @@ const (
 
 // isPlainInteger reports whether a column has integers that are neither times nor declared categories, and enough of them to judge.
 func isPlainInteger(c dataloader.Column, records int) bool {
-	return c.Type == dataloader.TypeInteger && c.Numbers != nil && !c.Stamps && !c.Categorical && records >= minCounterRecords
+	return c.Type == dataloader.TypeInteger && c.Numbers != nil && !hasStamps(c) && !c.Categorical && records >= minCounterRecords
 }
 
 // mayBeQuantity reports whether the name or the range of a column of consecutive integers suggests that they measure something.

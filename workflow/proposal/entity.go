@@ -52,7 +52,7 @@ func findEntity(profile *dataloader.Profile, label int, roles []string) (entity 
 	}
 	isRecommender := has(userName()) && has(itemName()) // A recommender serves the users and items that it already knows.
 	for i, c := range profile.Columns {
-		isServed := isRecommender && (userName().MatchString(c.Name) || itemName().MatchString(c.Name))
+		isServed := isRecommender && isUserOrItem(c.Name)
 		if i == label || slices.Contains(roles, c.Name) || isServed {
 			continue
 		}
@@ -67,15 +67,15 @@ func findEntity(profile *dataloader.Profile, label int, roles []string) (entity 
 func weighEntity(profile *dataloader.Profile, column, label int) evidence {
 	c := profile.Columns[column]
 	visits := float64(profile.Records-c.Missing) / float64(max(c.Distinct, 1))
-	isSubject, isID := subjectName().MatchString(c.Name), idName().MatchString(c.Name) || unitName().MatchString(c.Name)
+	isSubject, isUnit := subjectName().MatchString(c.Name), isID(c) || unitName().MatchString(c.Name)
 	isNominal := (c.Type == dataloader.TypeText && c.Words < minWords && c.Odd == 0) || c.Categorical || c.Padded
 	const minVisits = 1.2 // The distinct count is an estimate.
 	if (!isNominal && c.Type != dataloader.TypeInteger) || c.Distinct < minEntities || visits < minVisits || c.Without != "" ||
-		(!isID && (c.Stamps || IsTimeName(c.Name) || cycleName().MatchString(c.Name))) {
+		(!isUnit && (c.Stamps || IsTimeName(c.Name) || cycleName().MatchString(c.Name))) {
 		return noEntity
 	}
 	isAdjacent := c.Runs > 0 && 10*c.Runs <= 11*c.Distinct
-	if !isNominal && !isID && !isAdjacent && !isSubject {
+	if !isNominal && !isUnit && !isAdjacent && !isSubject {
 		return noEntity
 	}
 	var hasAttributes, hasTime bool
@@ -83,7 +83,7 @@ func weighEntity(profile *dataloader.Profile, column, label int) evidence {
 		if i != column && i != label {
 			hasTime = hasTime || isTime(other) || IsTimeName(other.Name)
 			// A function of a sorted quantity, such as an age group, has one run per value.
-			hasAttributes = hasAttributes || ((other.Runs > other.Distinct || isNominal || isID) && isConstantWithin(c, other, isAdjacent))
+			hasAttributes = hasAttributes || ((other.Runs > other.Distinct || isNominal || isUnit) && isConstantWithin(c, other, isAdjacent))
 		}
 	}
 	hasOneLabel := isConstantWithin(c, profile.Columns[label], false)
@@ -92,9 +92,9 @@ func weighEntity(profile *dataloader.Profile, column, label int) evidence {
 	switch {
 	case isSubject:
 		return entityByName
-	case !isNominal && !isID && !hasAttributes: // a sorted quantity
+	case !isNominal && !isUnit && !hasAttributes: // a sorted quantity
 		return noEntity
-	case isID && (hasOneLabel || (isBrief && (isAdjacent || (hasAttributes && !hasTime)))):
+	case isUnit && (hasOneLabel || (isBrief && (isAdjacent || (hasAttributes && !hasTime)))):
 		return entityByID
 	case c.Distinct >= manyEntities && hasAttributes && (hasOneLabel || (isAdjacent && isBrief && !hasTime)):
 		return entityByStructure

@@ -38,7 +38,7 @@ func labelColumn(columns []dataloader.Column, label string) (int, error) {
 		if c.Index || c.IsRowNumber() || c.Appended {
 			continue
 		}
-		if c.Type != "" && c.Type != dataloader.TypeTime && c.Type != dataloader.TypeDate && !c.Stamps {
+		if c.Type != "" && c.Type != dataloader.TypeTime && c.Type != dataloader.TypeDate && !c.Stamps { // Ids of ten digits are no label either.
 			return i, nil
 		}
 	}

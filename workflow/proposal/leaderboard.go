@@ -7,9 +7,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/workflow"
 )
 
 // TreePatience is the number of rounds without improvement after which proposed trees stop.
@@ -52,6 +54,10 @@ type Leaderboard struct {
 	Time      string `json:",omitempty"`
 	// Group is the split's group column.
 	Group string `json:",omitempty"`
+	// Recoded, if not nil, is a clearly better comparison in which some columns of integers are categories. It replaces
+	// this one, unless the user has chosen the columns. Its Categorical lists those columns.
+	Recoded     *Leaderboard `json:",omitempty"`
+	Categorical []string     `json:",omitempty"`
 }
 
 // Entry is one kind of model in a Leaderboard.
@@ -93,6 +99,10 @@ func (l Leaderboard) merged() Leaderboard {
 // Adopt replaces the proposed model by the best one on a leaderboard that the edition can train, if there is any. If that
 // model is not clearly better than a constant, it adds a warning and tightens the condition for deployment.
 func (p *Proposal) Adopt(l Leaderboard, e edition.Edition) {
+	if l.Recoded != nil && p.recode(l.Recoded.Categorical) {
+		l = *l.Recoded
+	}
+	l.Recoded = nil
 	all := l.merged()
 	if p.hasFixedColumns {
 		if i := all.winner(); i >= 0 && all.Entries[i].Without != nil {
@@ -129,6 +139,34 @@ func (p *Proposal) Adopt(l Leaderboard, e edition.Edition) {
 				l.Metric, formatLoss(l.Entries[best].Loss), formatLoss(entry.Loss), humanize.Amount(l.Records, "record"), oneLine(p.Label)))
 		}
 	}
+}
+
+// recode turns numeric features into categories, and reports whether it could.
+func (p *Proposal) recode(names []string) bool {
+	columns := slices.DeleteFunc(slices.Clone(p.numberColumns), func(c dataloader.Column) bool { return !slices.Contains(names, c.Name) })
+	if len(columns) != len(names) { // The elements of a vector cannot be categories.
+		return false
+	}
+	if p.hasFixedColumns {
+		p.Warnings = append(p.Warnings, fmt.Sprintf("the model comparison was better with %s under 'categories', but the settings specify the columns",
+			oneLine(strings.Join(names, ", "))))
+		return false
+	}
+	for _, c := range columns {
+		p.Features--
+		if c.Missing > 0 {
+			p.Gaps--
+		}
+		if c.Outlier != nil {
+			warning := workflow.OutlierWarning(oneLine(c.Name), *c.Outlier, false, p.Normalize)
+			p.Warnings = slices.DeleteFunc(p.Warnings, func(w string) bool { return w == warning })
+		}
+		p.Categories = append(p.Categories, Decision{c.Name, "Its integers predict better as ids than as quantities."})
+	}
+	if len(p.Training.Units) > 0 { // It may become WithoutTrees.
+		p.Training.Factors = defaultFactors
+	}
+	return true
 }
 
 // omit removes categories, and ignores the columns that no other category reads.
@@ -207,7 +245,7 @@ func (l *Leaderboard) winner() int {
 
 // Lines returns the lines of a table of the results.
 func (l *Leaderboard) Lines() []string {
-	l = new(l.merged())
+	l = new(cmp.Or(l.Recoded, l).merged())
 	method := "a validation set of " + humanize.Amount(l.Records, "record")
 	if l.Folds > 1 {
 		method = fmt.Sprintf("%s in %d folds", humanize.Amount(l.Records, "record"), l.Folds)
@@ -218,6 +256,9 @@ func (l *Leaderboard) Lines() []string {
 		method += " by " + oneLine(l.Group)
 	}
 	lines := []string{fmt.Sprintf("Leaderboard: %s on %s, excluding the test set", oneLine(l.Metric), method)}
+	if l.Categorical != nil {
+		lines[0] += ", with the integers of " + oneLine(strings.Join(l.Categorical, ", ")) + " as categories"
+	}
 	for i, e := range l.Entries {
 		loss, remark := formatLoss(e.Loss), ""
 		switch {

@@ -60,6 +60,8 @@ type Proposal struct {
 	numOutliers int // number of features that have an outlier
 	// codeColumns are the categorical columns of numbers, which become features unless they are listed as categories.
 	codeColumns []string
+	// numberColumns are the numeric features, other than vectors.
+	numberColumns []dataloader.Column
 	// timeColumns are the columns of times.
 	timeColumns []dataloader.Column
 	// usesElapsed makes the elapsed time of each time column a feature. trend is a time column over which the label has a

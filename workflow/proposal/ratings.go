@@ -8,12 +8,8 @@ import (
 	"github.com/weir-ml/weir/internal/text/lazyregexp"
 )
 
-// Column names that indicate interaction data.
-var (
-	userName   = lazyregexp.New(`(?i)^(user|customer|member|visitor|reviewer|listener|account)[_ -]?(id)?$|^uid$`)
-	itemName   = lazyregexp.New(`(?i)^(item|product|movie|book|song|track|article|video|game|business|recipe)[_ -]?(id)?$|^(iid|sku|isbn|asin)$`)
-	ratingName = lazyregexp.New(`(?i)(^|[_ -])(rating|stars|score)$`)
-)
+// ratingName matches the names of labels that rate an item.
+var ratingName = lazyregexp.New(`(?i)(^|[_ -])(rating|stars|score)$`)
 
 const (
 	// minRatings is the minimum mean number of ratings per user and per item that is needed to learn factors.
@@ -51,7 +47,7 @@ func findInteractions(profile *dataloader.Profile, label, minRecords int) (pair 
 }
 
 func isTime(c dataloader.Column) bool {
-	return c.Type == dataloader.TypeTime || c.Type == dataloader.TypeDate || c.Stamps
+	return c.Type == dataloader.TypeTime || c.Type == dataloader.TypeDate || hasStamps(c)
 }
 
 // Factorization proposes matrix factorization with biases.

@@ -29,7 +29,7 @@ func Remarks(c dataloader.Column, records int) (remarks []string) {
 	if c.Outlier != nil {
 		add("%s", workflow.DescribeOutlier(*c.Outlier))
 	}
-	if c.Stamps {
+	if hasStamps(c) {
 		add("the numbers look like timestamps")
 	}
 	switch numPresent := records - c.Missing; {

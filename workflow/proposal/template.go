@@ -325,29 +325,3 @@ func yamlNames(values []string) string {
 	}
 	return "[" + strings.Join(names, ", ") + "]"
 }
-
-// HeaderWarning returns a warning if the first line of a file may not be a header, or "". It is not an error, because
-// column names can be numbers.
-func HeaderWarning(p *dataloader.Profile) string {
-	numNumeric, numNumericNames, numIndexNames := 0, 0, 0 // numeric columns, those whose name is a number, and those whose name is their index
-	for i, c := range p.Columns {
-		if i > 0 && c.Name == "" && c.Type != "" {
-			return fmt.Sprintf("column %d: has values but no name, and is used like any other; "+
-				"name it, or check for a merged header cell or an extra line above the header", i+1)
-		}
-		if c.Numbers == nil {
-			continue
-		}
-		numNumeric++
-		if _, err := strconv.ParseFloat(c.Name, 64); err == nil {
-			numNumericNames++
-		}
-		if c.Name == strconv.Itoa(i) || c.Name == strconv.Itoa(i+1) {
-			numIndexNames++
-		}
-	}
-	if p.Format != "csv" || numNumeric == 0 || numNumericNames < numNumeric || numIndexNames == numNumeric {
-		return ""
-	}
-	return "the column names are numbers; if the first line is data, add a header line or pass the names with --header a,b,c"
-}

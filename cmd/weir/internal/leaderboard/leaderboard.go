@@ -64,6 +64,16 @@ func Run(ctx context.Context, open dataloader.Opener, data dataloader.Dataset, r
 	if err != nil {
 		return proposal.Leaderboard{}, err
 	}
+	board, err := t.run(ctx, open, models)
+	if err != nil {
+		return proposal.Leaderboard{}, err
+	}
+	board.Recoded, err = t.tryAsCategories(ctx, open, models, board)
+	return board, err
+}
+
+// run compares the given kinds of model on the columns of t.schema.
+func (t *testbed) run(ctx context.Context, open dataloader.Opener, models []string) (proposal.Leaderboard, error) {
 	entries, err := t.compare(ctx, models)
 	if err != nil {
 		return proposal.Leaderboard{}, err

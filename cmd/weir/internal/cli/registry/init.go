@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -103,7 +104,7 @@ func writeWorkflow(ctx context.Context, directory string, opts initOptions, out,
 			"set %s, or run 'weir init' on a local sample and then 'weir submit %s -p data=URL', "+
 			"which reads the bucket with the team's or the cluster's credentials", data, bucket.AccessVariables(data), target)
 	}
-	if err != nil {
+	if err := cmp.Or(opts.checkFirstLine(ctx, data, profile), err); err != nil {
 		return err
 	}
 	options := proposal.Options{Label: opts.label, Class: opts.class, Edition: edition.Newest, AllowsRetrieval: opts.class == "" && opts.model == ""}
@@ -140,6 +141,24 @@ func writeWorkflow(ctx context.Context, directory string, opts initOptions, out,
 	}
 	printProposal(p, out, target, profile)
 	return output.Printf(out, "\nNext:\n%s", opts.standing.nextSteps(target, name))
+}
+
+// checkFirstLine refuses a file whose first line is a record, unless a flag states what that line is. profile is nil if
+// the file could not be read with a header, as when its first line repeats a value.
+func (o initOptions) checkFirstLine(ctx context.Context, data string, profile *dataloader.Profile) error {
+	if o.header != nil || o.noHeader || o.read.SkipRows != nil {
+		return nil
+	}
+	if profile == nil {
+		const sampleRecords = 10_000
+		probe := readOptions{records: sampleRecords, noHeader: true, read: o.read}
+		_, profile, _ = inspectFiles(ctx, []string{data}, probe, io.Discard) // The caller reports the first error.
+	}
+	if profile == nil || !profile.StartsWithRecord() {
+		return nil
+	}
+	return exitcode.Usagef("%s: the first line is a record, not a header; %s; if it is a header, add --skip-rows 0",
+		data, proposal.HeaderAdvice(profile, o.label))
 }
 
 // printProposal summarizes the generated workflow and prints its warnings.

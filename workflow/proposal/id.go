@@ -1,0 +1,49 @@
+package proposal
+
+import (
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/text/lazyregexp"
+)
+
+// The parts of the names of id columns.
+const (
+	userNouns = "user|customer|member|visitor|reviewer|listener|account"
+	itemNouns = "item|product|movie|book|song|track|article|video|game|business|recipe|anime"
+	// otherNouns name an id only before a suffix, as in sessionid. Other words that end in id, such as paid, are not ids.
+	otherNouns = "ad|adgroup|advertiser|app|artist|author|brand|campaign|category|client|creative|device|merchant|query|seller|session|shop|site|store"
+	idSuffix   = "[_. -]?(id|idx|key|code|no|nr)"
+)
+
+var (
+	userName = lazyregexp.New(`(?i)^(` + userNouns + `)(` + idSuffix + `)?$|^uid$`)
+	itemName = lazyregexp.New(`(?i)^(` + itemNouns + `)(` + idSuffix + `)?$|^(iid|sku|isbn|(parent_)?asin)$`)
+	// otherIDName matches the remaining names of ids. The last three alternatives are the names of pandas row indexes.
+	otherIDName = lazyregexp.New(`(^|[_. -])(?i:id|uid|uuid|guid)$|[a-z](ID|Id)$|(?i:(` + userNouns + `|` + itemNouns + `|` + otherNouns + `)id)$|` +
+		`^$|^Unnamed: 0$|^__index_level_[0-9]+__$`)
+	// stampName matches the names of Unix times.
+	stampName = lazyregexp.New(`(?i)time|stamp|epoch|(^|[_. -])(date|ts|t|at)($|[_. -])`)
+)
+
+// isUserOrItem reports whether a column identifies the users or the items of a recommender.
+func isUserOrItem(name string) bool {
+	return userName().MatchString(name) || itemName().MatchString(name)
+}
+
+// isID reports whether the values of a column identify things instead of measuring them. If neither its name nor its
+// values show that, the model comparison may still find it; see Leaderboard.Recoded.
+func isID(c dataloader.Column) bool {
+	return isUserOrItem(c.Name) || otherIDName().MatchString(c.Name) || hasSerialNumbers(c)
+}
+
+// hasSerialNumbers reports whether integers of ten digits are ids that were counted up from a base. As Unix times, they
+// would recur in no order, and all be within one day.
+func hasSerialNumbers(c dataloader.Column) bool {
+	const day, maxSeconds = 24 * 60 * 60, 1e10
+	return c.Stamps && c.Type == dataloader.TypeInteger && !stampName().MatchString(c.Name) &&
+		c.Numbers.Max < maxSeconds && c.Numbers.Max-c.Numbers.Min < day && c.Runs > 2*c.Distinct
+}
+
+// hasStamps reports whether a column holds Unix times. Ids may be in the same range.
+func hasStamps(c dataloader.Column) bool {
+	return c.Stamps && (!isID(c) || c.Type != dataloader.TypeInteger || stampName().MatchString(c.Name))
+}
