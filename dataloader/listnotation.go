@@ -24,13 +24,13 @@ func (s *splitter) checkSeparators() error {
 			if !t.ReadsNotations() || traits == nil {
 				continue
 			}
+			if example := nestedExample(traits.Lists.Unsplit); example != "" {
+				return fmt.Errorf("column %s: values such as %s are nested lists or objects, which each() cannot read; "+
+					"write flat lists, or list the column under 'ignore'", t.Column, tabular.Excerpt(example))
+			}
 			separator, example := traits.Lists.Unsplit.ListSeparator()
 			if separator == "" {
 				continue
-			}
-			if strings.HasPrefix(example, "[") || strings.HasPrefix(example, "{") {
-				return fmt.Errorf("column %s: values such as %s are nested or incomplete lists, which each() cannot read; "+
-					"write flat lists, or list the column under 'ignore'", t.Column, tabular.Excerpt(example))
 			}
 			return fmt.Errorf("column %s: its separator %q never occurs, and values such as %s are separated by %s; "+
 				"write '%s' in 'categories', or '%[1]s' if each field is one value",
@@ -38,6 +38,16 @@ func (s *splitter) checkSeparators() error {
 		}
 	}
 	return nil
+}
+
+// nestedExample returns a value that starts a nested list or an object, or "".
+func nestedExample(sample listtext.Sample) string {
+	for _, v := range sample {
+		if slices.Contains([]string{"[[", "[{", "[(", "{{", `{"`, "{'"}, v.Text[:min(len(v.Text), 2)]) {
+			return v.Text
+		}
+	}
+	return ""
 }
 
 // ListTerm returns the category that reads a column of lists, such as each(genres) or each(history, " ").

@@ -84,7 +84,7 @@ func TestSplitRefusesAbsentSeparator(t *testing.T) {
 		{"a.csv", "Science Fiction,%d\n", ""},
 		{"a.csv", "2024-03-01 10:00:00,%d\n", ""},
 		{"a.jsonl", `{"h":["3 17"],"y":%d}` + "\n", ""},
-		{"a.csv", `"[[1, 2], [3, 4]]",%d` + "\n", "column h: "},
+		{"a.csv", `"[[1, 2], [3, 4]]",%d` + "\n", "are nested lists"},
 		{"a.csv", "[  1   2   3 ... 997 998 999],%d\n", "NumPy has abbreviated"},
 	} {
 		text := map[string]string{"a.csv": "h,y\n"}[c.name]
