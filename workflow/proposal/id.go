@@ -29,18 +29,10 @@ func isUserOrItem(name string) bool {
 	return userName().MatchString(name) || itemName().MatchString(name)
 }
 
-// isID reports whether the values of a column identify things instead of measuring them. If neither its name nor its
-// values show that, the model comparison may still find it; see Leaderboard.Recoded.
+// isID reports whether the values of a column identify things instead of measuring them. If its name does not
+// show that, the model comparison may still find it; see Leaderboard.Recoded.
 func isID(c dataloader.Column) bool {
-	return isUserOrItem(c.Name) || otherIDName().MatchString(c.Name) || hasSerialNumbers(c)
-}
-
-// hasSerialNumbers reports whether integers of ten digits are ids that were counted up from a base. As Unix times, they
-// would recur in no order, and all be within one day.
-func hasSerialNumbers(c dataloader.Column) bool {
-	const day, maxSeconds = 24 * 60 * 60, 1e10
-	return c.Stamps && c.Type == dataloader.TypeInteger && !stampName().MatchString(c.Name) &&
-		c.Numbers.Max < maxSeconds && c.Numbers.Max-c.Numbers.Min < day && c.Runs > 2*c.Distinct
+	return isUserOrItem(c.Name) || otherIDName().MatchString(c.Name)
 }
 
 // hasStamps reports whether a column holds Unix times. Ids may be in the same range.

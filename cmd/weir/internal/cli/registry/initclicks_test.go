@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// writeTable writes a file with a header, which may be empty, and the given number of lines.
-func writeTable(t *testing.T, name, header string, records int, line func(random *rand.Rand) string) string {
+// writeLines writes a file with a header, which may be empty, and the given number of lines.
+func writeLines(t *testing.T, name, header string, records int, line func(random *rand.Rand) string) string {
 	t.Helper()
 	var text strings.Builder
 	text.WriteString(header)
@@ -31,13 +31,13 @@ func TestInitRecognizesLists(t *testing.T) {
 		{"['", "', '", "']", "- each(history)"},
 		{"[", " ", "]", "- each(history)"},
 		{"{", ",", "}", "- each(history)"},
-		{"", " ", "", `each(history, \" \")`},
-		{"", ",", "", `each(history, \",\")`},
-		{"", "^", "", `each(history, \"^\")`},
-		{"", ";", "", `each(history, \";\")`},
+		{"", " ", "", `each(history, " ")`},
+		{"", ",", "", `each(history, ",")`},
+		{"", "^", "", `each(history, "^")`},
+		{"", ";", "", `each(history, ";")`},
 		{"I have seen film ", " and ", " this year.", "- words(history)"},
 	} {
-		path := writeTable(t, "a.csv", "history,click\n", 300, func(random *rand.Rand) string {
+		path := writeLines(t, "a.csv", "history,click\n", 300, func(random *rand.Rand) string {
 			ids := make([]string, 1+random.IntN(6))
 			for i := range ids {
 				ids[i] = fmt.Sprint(random.IntN(60))
@@ -51,12 +51,9 @@ func TestInitRecognizesLists(t *testing.T) {
 }
 
 func TestInitRecognizesIDs(t *testing.T) {
-	for _, names := range [][2]string{{"user", "item"}, {"userId", "movieId"}, {"uid", "iid"}, {"userid", "adid"}, {"a", "b"}} {
+	for _, names := range [][2]string{{"user", "item"}, {"userId", "movieId"}, {"uid", "iid"}, {"userid", "adid"}} {
 		for _, base := range []int{0, 1_500_000_000} {
-			if names[0] == "a" && base == 0 { // Only the model comparison can tell.
-				continue
-			}
-			path := writeTable(t, "a.csv", names[0]+","+names[1]+",channel,click\n", 500, func(random *rand.Rand) string {
+			path := writeLines(t, "a.csv", names[0]+","+names[1]+",channel,click\n", 500, func(random *rand.Rand) string {
 				return fmt.Sprintf("%d,%d,c%d,%d", base+random.IntN(20), base+random.IntN(30), random.IntN(3), random.IntN(2))
 			})
 			if text, _ := initAndSplit(t, path); !strings.Contains(text, "- "+names[0]+"\n        - "+names[1]+"\n        - channel\n") {
@@ -67,7 +64,7 @@ func TestInitRecognizesIDs(t *testing.T) {
 }
 
 func TestInitTriesIntegersAsCategories(t *testing.T) {
-	path := writeTable(t, "a.csv", "c1,size,click\n", 600, func(random *rand.Rand) string {
+	path := writeLines(t, "a.csv", "c1,size,click\n", 600, func(random *rand.Rand) string {
 		id, size := random.IntN(40), random.IntN(30)
 		chance := 0.05 + 0.6*float64(id%2) + 0.01*float64(size)
 		return fmt.Sprintf("%d,%d,%t", id, size, random.Float64() < chance)
@@ -95,7 +92,7 @@ func TestInitRefusesRecordAsHeader(t *testing.T) {
 		}, "--no-header --label column1"},
 		"pairs.csv": {func(r *rand.Rand) string { return fmt.Sprintf("u%d,i%d", r.IntN(40), r.IntN(30)) }, "--header user,item"},
 	} {
-		path := writeTable(t, name, "", 500, c.line)
+		path := writeLines(t, name, "", 500, c.line)
 		if _, err := run(t, "init", filepath.Join(t.TempDir(), "x"), "--data", path); err == nil || !strings.Contains(err.Error(), c.flags) {
 			t.Errorf("%s: got %v, want %s", name, err, c.flags)
 		}
@@ -105,7 +102,7 @@ func TestInitRefusesRecordAsHeader(t *testing.T) {
 	}
 	line := func(r *rand.Rand) string { return fmt.Sprintf("%d,%d,%d", r.IntN(3000), r.IntN(3000), r.IntN(3000)) }
 	for header, flags := range map[string][]string{"2019,2021,2023\n": nil, "0,1,2\n": nil, "50,10,99\n": {"--skip-rows", "0"}} {
-		if _, records := initAndSplit(t, writeTable(t, "a.csv", header, 200, line), flags...); records != 200 {
+		if _, records := initAndSplit(t, writeLines(t, "a.csv", header, 200, line), flags...); records != 200 {
 			t.Errorf("%s: %d records", header, records)
 		}
 	}
