@@ -104,7 +104,8 @@ func TestSampleFindsSeparator(t *testing.T) {
 	} {
 		var sample, odd Sample
 		for i := range 1000 {
-			if value := c.value(); i%2 == 0 {
+			value := c.value()
+			if i%2 == 0 {
 				sample.Add(value)
 			} else {
 				odd.Add(value)
