@@ -134,12 +134,13 @@ func (r *runner) openCheckpoints(
 	if sharesCheckpoints(launch.Spec) {
 		return r.openSharedCheckpoints(ctx, store, launch, w, onStatus)
 	}
-	s := &checkpointUploader{store: store, user: w.User, dir: filepath.Join(w.Path, "checkpoints"), log: launch.Stderr, onCheckpoint: onStatus}
+	base := filepath.Join(w.Path, "weir-state") // Directly in w.Path, the directory would be a script's ../checkpoints.
+	s := &checkpointUploader{store: store, user: w.User, dir: filepath.Join(base, "checkpoints"), log: launch.Stderr, onCheckpoint: onStatus}
 	s.gang, s.alwaysPrune = launch.Spec.GetGang().GetSize() > 1, !edition.Edition(launch.Spec.GetEdition()).Has(edition.KeptCheckpoints)
 	keepsAll := edition.Edition(launch.Spec.GetEdition()).Has(edition.KeptOutputs)
 	s.location, s.rank = nextCheckpoint(launch.Spec), launch.Spec.GetGang().GetRank()
 	s.warn = func(text string) { warn(launch.Stdout, w, text) }
-	if err := os.Mkdir(s.dir, 0o700); err != nil {
+	if err := os.MkdirAll(s.dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create the command's checkpoint directory: %w", err)
 	}
 	launch.Environment = append(launch.Environment, "WEIR_CHECKPOINTS="+s.dir)
@@ -171,7 +172,7 @@ func (r *runner) openCheckpoints(
 	}
 	s.lastUploaded = s.newest()
 	if keepsAll && s.rank == 0 {
-		s.whole = shareddir.NewPrivate(w.Path, store, s.location, w.User)
+		s.whole = shareddir.NewPrivate(base, store, s.location, w.User)
 	} else if keepsAll {
 		s.reportRankFiles = s.rankFileReporter()
 	}

@@ -4,10 +4,12 @@ import (
 	"encoding/json"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/edition"
 )
 
 func TestGangsGetTheVariablesOfTorchrun(t *testing.T) {
@@ -20,6 +22,24 @@ func TestGangsGetTheVariablesOfTorchrun(t *testing.T) {
 	s.sendOrder(t, nil, spec)
 	if exit := s.exit(t, spec.TaskId); exit.GetOutputs()["got"] != `"0 4 7-train-1 2 ib0"` {
 		t.Errorf("the command ended with %v", exit)
+	}
+}
+
+func TestFilesBesideTheWorkDirectoryDoNotCollideWithThoseOfTheAgent(t *testing.T) {
+	t.Parallel()
+	l := startWithStore(t)
+	s, _ := l.accept(t)
+	names := []string{"checkpoints", "tickets", "interrupted-runs"}
+	script := "for name in " + strings.Join(names, " ") + "; do mkdir -p ../$name && echo weights > ../$name/model.pt; done"
+	spec := commandTask("7/train/1/command/0/1")
+	spec.Config = commandSpec(t, map[string]any{"command": []string{"sh", "-c", script}, "files": map[string]string{"files": "."}}).Config
+	spec.Edition, spec.Packs, spec.Folder = uint32(edition.Newest), true, new(weirv1.TaskFolder)
+	s.sendOrder(t, nil, spec)
+	exit := s.exit(t, spec.TaskId)
+	for _, name := range names {
+		if !strings.Contains(exit.GetOutputs()["notes"], "stored as _parent/"+name) {
+			t.Errorf("../%s was not stored; the command ended with %v", name, exit)
+		}
 	}
 }
 

@@ -11,8 +11,8 @@ import (
 // parentFiles is the directory of an output that has what the command wrote to the parent of its work directory.
 const parentFiles = "_parent"
 
-// laterEntries are the prefixes of the entries of Dir.Path that Weir creates while the command runs.
-var laterEntries = []string{".", "outputs.json", "interrupted", "ticket"}
+// laterEntries are the entries of Dir.Path that Weir creates while the command runs, besides hidden ones.
+var laterEntries = []string{"outputs.json", "interrupted", "ticket"}
 
 // RecordOwnEntries records which entries of w.Path belong to the agent. Call it right before the command starts.
 func (w *Dir) RecordOwnEntries() {
@@ -37,7 +37,7 @@ func (w *Dir) keepParentFiles() error {
 	}
 	for _, entry := range entries {
 		name := entry.Name()
-		isOwn := slices.Contains(w.ownEntries, name) || slices.ContainsFunc(laterEntries, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
+		isOwn := slices.Contains(w.ownEntries, name) || slices.Contains(laterEntries, name) || strings.HasPrefix(name, ".")
 		if isOwn || (!entry.IsDir() && !entry.Type().IsRegular()) {
 			continue
 		}
