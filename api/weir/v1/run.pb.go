@@ -3155,7 +3155,9 @@ type Child struct {
 	ScoreOrigin MetricOrigin `protobuf:"varint,2401,opt,name=score_origin,json=scoreOrigin,proto3,enum=weir.v1.MetricOrigin" json:"score_origin,omitempty"`
 	// In a loop with "best" and a variable "fold": a number from 1, shared by the runs that differ only in their fold. They are
 	// ranked together, by their mean score. Since log format 12.
-	Candidate     uint32 `protobuf:"varint,3550,opt,name=candidate,proto3" json:"candidate,omitempty"`
+	Candidate uint32 `protobuf:"varint,3550,opt,name=candidate,proto3" json:"candidate,omitempty"`
+	// For each of the outputs that must not decide a condition: the reason and its remedy. Since log format 12.
+	Doubts        map[string]string `protobuf:"bytes,3580,rep,name=doubts,proto3" json:"doubts,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3286,6 +3288,13 @@ func (x *Child) GetCandidate() uint32 {
 		return x.Candidate
 	}
 	return 0
+}
+
+func (x *Child) GetDoubts() map[string]string {
+	if x != nil {
+		return x.Doubts
+	}
+	return nil
 }
 
 // Member is a task that holds replicas or partitions.
@@ -4291,6 +4300,8 @@ type Run struct {
 	// Values from the enclosing run as JSON, keyed by the reference in the spec, such as "steps.split.train" or
 	// "each.rate".
 	Around map[string]string `protobuf:"bytes,23,rep,name=around,proto3" json:"around,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	// Like Child.doubts for the values and inputs that the run has from its parent, keyed by reference. Since log format 12.
+	Doubts map[string]string `protobuf:"bytes,3580,rep,name=doubts,proto3" json:"doubts,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The workflow sets on_failure: continue.
 	GoesOn bool `protobuf:"varint,24,opt,name=goes_on,json=goesOn,proto3" json:"goes_on,omitempty"`
 	// A user cancelled the run, but steps with the condition "always" have not finished.
@@ -4569,6 +4580,13 @@ func (x *Run) GetWorkflows() map[string]string {
 func (x *Run) GetAround() map[string]string {
 	if x != nil {
 		return x.Around
+	}
+	return nil
+}
+
+func (x *Run) GetDoubts() map[string]string {
+	if x != nil {
+		return x.Doubts
 	}
 	return nil
 }
@@ -8134,7 +8152,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"timeout_ms\x18\n" +
 	" \x01(\x04R\ttimeoutMs\x12\x18\n" +
 	"\ahalving\x18\x14 \x01(\bR\ahalving\x12(\n" +
-	"\x06search\x18\xb6\a \x01(\v2\x0f.weir.v1.SearchR\x06search\"\x88\x04\n" +
+	"\x06search\x18\xb6\a \x01(\v2\x0f.weir.v1.SearchR\x06search\"\xf8\x04\n" +
 	"\x05Child\x12\x15\n" +
 	"\x06run_id\x18\x01 \x01(\tR\x05runId\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12'\n" +
@@ -8150,8 +8168,12 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
 	"curve_best\x18\xe0\x12 \x01(\x01H\x00R\tcurveBest\x88\x01\x01\x129\n" +
 	"\fscore_origin\x18\xe1\x12 \x01(\x0e2\x15.weir.v1.MetricOriginR\vscoreOrigin\x12\x1d\n" +
-	"\tcandidate\x18\xde\x1b \x01(\rR\tcandidate\x1a:\n" +
+	"\tcandidate\x18\xde\x1b \x01(\rR\tcandidate\x123\n" +
+	"\x06doubts\x18\xfc\x1b \x03(\v2\x1a.weir.v1.Child.DoubtsEntryR\x06doubts\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a9\n" +
+	"\vDoubtsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01B\r\n" +
 	"\v_curve_best\"\x8b\x01\n" +
@@ -8245,7 +8267,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"CodeFolder\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
 	"\acontent\x18\x02 \x01(\v2\x10.weir.v1.ContentR\acontent\x12+\n" +
-	"\x06origin\x18\x03 \x01(\v2\x13.weir.v1.CodeOriginR\x06origin\"\x98\x18\n" +
+	"\x06origin\x18\x03 \x01(\v2\x13.weir.v1.CodeOriginR\x06origin\"\x86\x19\n" +
 	"\x03Run\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\x12\x1a\n" +
@@ -8270,7 +8292,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x06parent\x18\x14 \x01(\tR\x06parent\x12\x12\n" +
 	"\x04body\x18\x15 \x01(\tR\x04body\x129\n" +
 	"\tworkflows\x18\x16 \x03(\v2\x1b.weir.v1.Run.WorkflowsEntryR\tworkflows\x120\n" +
-	"\x06around\x18\x17 \x03(\v2\x18.weir.v1.Run.AroundEntryR\x06around\x12\x17\n" +
+	"\x06around\x18\x17 \x03(\v2\x18.weir.v1.Run.AroundEntryR\x06around\x121\n" +
+	"\x06doubts\x18\xfc\x1b \x03(\v2\x18.weir.v1.Run.DoubtsEntryR\x06doubts\x12\x17\n" +
 	"\agoes_on\x18\x18 \x01(\bR\x06goesOn\x12\x1e\n" +
 	"\n" +
 	"cancelling\x18\x19 \x01(\bR\n" +
@@ -8338,6 +8361,9 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a9\n" +
 	"\vAroundEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a9\n" +
+	"\vDoubtsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\x1a:\n" +
 	"\fResultsEntry\x12\x10\n" +
@@ -8751,7 +8777,7 @@ func file_weir_v1_run_proto_rawDescGZIP() []byte {
 }
 
 var file_weir_v1_run_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_weir_v1_run_proto_msgTypes = make([]protoimpl.MessageInfo, 76)
+var file_weir_v1_run_proto_msgTypes = make([]protoimpl.MessageInfo, 78)
 var file_weir_v1_run_proto_goTypes = []any{
 	(RunState)(0),                 // 0: weir.v1.RunState
 	(StepState)(0),                // 1: weir.v1.StepState
@@ -8821,126 +8847,128 @@ var file_weir_v1_run_proto_goTypes = []any{
 	nil,                           // 65: weir.v1.Step.MetricSummariesEntry
 	nil,                           // 66: weir.v1.Hyperparameters.ValuesEntry
 	nil,                           // 67: weir.v1.Child.OutputsEntry
-	nil,                           // 68: weir.v1.Run.InputsEntry
-	nil,                           // 69: weir.v1.Run.WorkflowsEntry
-	nil,                           // 70: weir.v1.Run.AroundEntry
-	nil,                           // 71: weir.v1.Run.ResultsEntry
-	nil,                           // 72: weir.v1.Run.OutputsEntry
-	nil,                           // 73: weir.v1.Run.TagsEntry
-	nil,                           // 74: weir.v1.Run.EarlierOutputsEntry
-	nil,                           // 75: weir.v1.Run.ContinuationsEntry
-	nil,                           // 76: weir.v1.Progress.ContributionsEntry
-	nil,                           // 77: weir.v1.ModelVersion.DisplacedEntry
-	nil,                           // 78: weir.v1.Node.LabelsEntry
-	nil,                           // 79: weir.v1.Node.GivenLabelsEntry
-	nil,                           // 80: weir.v1.RunSummary.TagsEntry
-	nil,                           // 81: weir.v1.RunSummary.ParamsEntry
-	nil,                           // 82: weir.v1.RunSummary.MetricsEntry
-	(*GpuFailure)(nil),            // 83: weir.v1.GpuFailure
-	(*timestamppb.Timestamp)(nil), // 84: google.protobuf.Timestamp
-	(*Idle)(nil),                  // 85: weir.v1.Idle
-	(*Straggler)(nil),             // 86: weir.v1.Straggler
-	(*Where)(nil),                 // 87: weir.v1.Where
-	(*SecretUse)(nil),             // 88: weir.v1.SecretUse
-	(*CommandGang)(nil),           // 89: weir.v1.CommandGang
-	(*Ledger)(nil),                // 90: weir.v1.Ledger
-	(*JobSpec)(nil),               // 91: weir.v1.JobSpec
-	(*Yield)(nil),                 // 92: weir.v1.Yield
-	(*Software)(nil),              // 93: weir.v1.Software
-	(*CachedResult)(nil),          // 94: weir.v1.CachedResult
-	(*CommandProgress)(nil),       // 95: weir.v1.CommandProgress
-	(*Approval)(nil),              // 96: weir.v1.Approval
-	(*Verdict)(nil),               // 97: weir.v1.Verdict
-	(*Footprint)(nil),             // 98: weir.v1.Footprint
-	(*TrainingStall)(nil),         // 99: weir.v1.TrainingStall
-	(*PythonEnvironment)(nil),     // 100: weir.v1.PythonEnvironment
-	(*Stream)(nil),                // 101: weir.v1.Stream
-	(*WorkingCopy)(nil),           // 102: weir.v1.WorkingCopy
-	(*ReplayedJob)(nil),           // 103: weir.v1.ReplayedJob
-	(*LoopPages)(nil),             // 104: weir.v1.LoopPages
-	(*FailureLimit)(nil),          // 105: weir.v1.FailureLimit
-	(*Search)(nil),                // 106: weir.v1.Search
-	(MetricOrigin)(0),             // 107: weir.v1.MetricOrigin
-	(*SegmentLosses)(nil),         // 108: weir.v1.SegmentLosses
-	(*CodeOrigin)(nil),            // 109: weir.v1.CodeOrigin
-	(*LogicalTime)(nil),           // 110: weir.v1.LogicalTime
-	(*Subscription)(nil),          // 111: weir.v1.Subscription
-	(*Logged)(nil),                // 112: weir.v1.Logged
-	(*JobControl)(nil),            // 113: weir.v1.JobControl
-	(*ExcludedGpu)(nil),           // 114: weir.v1.ExcludedGpu
-	(*Turn)(nil),                  // 115: weir.v1.Turn
-	(*VersionRejection)(nil),      // 116: weir.v1.VersionRejection
-	(*Trial)(nil),                 // 117: weir.v1.Trial
-	(*ServedVersion)(nil),         // 118: weir.v1.ServedVersion
-	(*Layout)(nil),                // 119: weir.v1.Layout
-	(*RuntimeExit)(nil),           // 120: weir.v1.RuntimeExit
-	(*Measures)(nil),              // 121: weir.v1.Measures
-	(*LabelWindow)(nil),           // 122: weir.v1.LabelWindow
-	(*DeploymentCondition)(nil),   // 123: weir.v1.DeploymentCondition
-	(*DriftSettings)(nil),         // 124: weir.v1.DriftSettings
-	(*WithheldGpu)(nil),           // 125: weir.v1.WithheldGpu
-	(*RemovedRun)(nil),            // 126: weir.v1.RemovedRun
-	(*MetricSummary)(nil),         // 127: weir.v1.MetricSummary
-	(*Continuation)(nil),          // 128: weir.v1.Continuation
+	nil,                           // 68: weir.v1.Child.DoubtsEntry
+	nil,                           // 69: weir.v1.Run.InputsEntry
+	nil,                           // 70: weir.v1.Run.WorkflowsEntry
+	nil,                           // 71: weir.v1.Run.AroundEntry
+	nil,                           // 72: weir.v1.Run.DoubtsEntry
+	nil,                           // 73: weir.v1.Run.ResultsEntry
+	nil,                           // 74: weir.v1.Run.OutputsEntry
+	nil,                           // 75: weir.v1.Run.TagsEntry
+	nil,                           // 76: weir.v1.Run.EarlierOutputsEntry
+	nil,                           // 77: weir.v1.Run.ContinuationsEntry
+	nil,                           // 78: weir.v1.Progress.ContributionsEntry
+	nil,                           // 79: weir.v1.ModelVersion.DisplacedEntry
+	nil,                           // 80: weir.v1.Node.LabelsEntry
+	nil,                           // 81: weir.v1.Node.GivenLabelsEntry
+	nil,                           // 82: weir.v1.RunSummary.TagsEntry
+	nil,                           // 83: weir.v1.RunSummary.ParamsEntry
+	nil,                           // 84: weir.v1.RunSummary.MetricsEntry
+	(*GpuFailure)(nil),            // 85: weir.v1.GpuFailure
+	(*timestamppb.Timestamp)(nil), // 86: google.protobuf.Timestamp
+	(*Idle)(nil),                  // 87: weir.v1.Idle
+	(*Straggler)(nil),             // 88: weir.v1.Straggler
+	(*Where)(nil),                 // 89: weir.v1.Where
+	(*SecretUse)(nil),             // 90: weir.v1.SecretUse
+	(*CommandGang)(nil),           // 91: weir.v1.CommandGang
+	(*Ledger)(nil),                // 92: weir.v1.Ledger
+	(*JobSpec)(nil),               // 93: weir.v1.JobSpec
+	(*Yield)(nil),                 // 94: weir.v1.Yield
+	(*Software)(nil),              // 95: weir.v1.Software
+	(*CachedResult)(nil),          // 96: weir.v1.CachedResult
+	(*CommandProgress)(nil),       // 97: weir.v1.CommandProgress
+	(*Approval)(nil),              // 98: weir.v1.Approval
+	(*Verdict)(nil),               // 99: weir.v1.Verdict
+	(*Footprint)(nil),             // 100: weir.v1.Footprint
+	(*TrainingStall)(nil),         // 101: weir.v1.TrainingStall
+	(*PythonEnvironment)(nil),     // 102: weir.v1.PythonEnvironment
+	(*Stream)(nil),                // 103: weir.v1.Stream
+	(*WorkingCopy)(nil),           // 104: weir.v1.WorkingCopy
+	(*ReplayedJob)(nil),           // 105: weir.v1.ReplayedJob
+	(*LoopPages)(nil),             // 106: weir.v1.LoopPages
+	(*FailureLimit)(nil),          // 107: weir.v1.FailureLimit
+	(*Search)(nil),                // 108: weir.v1.Search
+	(MetricOrigin)(0),             // 109: weir.v1.MetricOrigin
+	(*SegmentLosses)(nil),         // 110: weir.v1.SegmentLosses
+	(*CodeOrigin)(nil),            // 111: weir.v1.CodeOrigin
+	(*LogicalTime)(nil),           // 112: weir.v1.LogicalTime
+	(*Subscription)(nil),          // 113: weir.v1.Subscription
+	(*Logged)(nil),                // 114: weir.v1.Logged
+	(*JobControl)(nil),            // 115: weir.v1.JobControl
+	(*ExcludedGpu)(nil),           // 116: weir.v1.ExcludedGpu
+	(*Turn)(nil),                  // 117: weir.v1.Turn
+	(*VersionRejection)(nil),      // 118: weir.v1.VersionRejection
+	(*Trial)(nil),                 // 119: weir.v1.Trial
+	(*ServedVersion)(nil),         // 120: weir.v1.ServedVersion
+	(*Layout)(nil),                // 121: weir.v1.Layout
+	(*RuntimeExit)(nil),           // 122: weir.v1.RuntimeExit
+	(*Measures)(nil),              // 123: weir.v1.Measures
+	(*LabelWindow)(nil),           // 124: weir.v1.LabelWindow
+	(*DeploymentCondition)(nil),   // 125: weir.v1.DeploymentCondition
+	(*DriftSettings)(nil),         // 126: weir.v1.DriftSettings
+	(*WithheldGpu)(nil),           // 127: weir.v1.WithheldGpu
+	(*RemovedRun)(nil),            // 128: weir.v1.RemovedRun
+	(*MetricSummary)(nil),         // 129: weir.v1.MetricSummary
+	(*Continuation)(nil),          // 130: weir.v1.Continuation
 }
 var file_weir_v1_run_proto_depIdxs = []int32{
 	60,  // 0: weir.v1.Resources.devices:type_name -> weir.v1.Resources.DevicesEntry
-	83,  // 1: weir.v1.Exit.gpu_failure:type_name -> weir.v1.GpuFailure
+	85,  // 1: weir.v1.Exit.gpu_failure:type_name -> weir.v1.GpuFailure
 	3,   // 2: weir.v1.Task.role:type_name -> weir.v1.Role
 	2,   // 3: weir.v1.Task.state:type_name -> weir.v1.TaskState
 	9,   // 4: weir.v1.Task.exit:type_name -> weir.v1.Exit
-	84,  // 5: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
-	84,  // 6: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
-	84,  // 7: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
+	86,  // 5: weir.v1.Task.placed_at:type_name -> google.protobuf.Timestamp
+	86,  // 6: weir.v1.Task.started_at:type_name -> google.protobuf.Timestamp
+	86,  // 7: weir.v1.Task.ended_at:type_name -> google.protobuf.Timestamp
 	8,   // 8: weir.v1.Task.resources:type_name -> weir.v1.Resources
 	61,  // 9: weir.v1.Task.outputs:type_name -> weir.v1.Task.OutputsEntry
 	14,  // 10: weir.v1.Task.hosting:type_name -> weir.v1.Hosting
-	84,  // 11: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
-	85,  // 12: weir.v1.Task.idle:type_name -> weir.v1.Idle
-	86,  // 13: weir.v1.Task.straggler:type_name -> weir.v1.Straggler
+	86,  // 11: weir.v1.Task.late_since:type_name -> google.protobuf.Timestamp
+	87,  // 12: weir.v1.Task.idle:type_name -> weir.v1.Idle
+	88,  // 13: weir.v1.Task.straggler:type_name -> weir.v1.Straggler
 	10,  // 14: weir.v1.Failure.task:type_name -> weir.v1.Task
 	3,   // 15: weir.v1.TaskGroup.role:type_name -> weir.v1.Role
 	8,   // 16: weir.v1.TaskGroup.resources:type_name -> weir.v1.Resources
-	87,  // 17: weir.v1.TaskGroup.where:type_name -> weir.v1.Where
+	89,  // 17: weir.v1.TaskGroup.where:type_name -> weir.v1.Where
 	12,  // 18: weir.v1.Step.groups:type_name -> weir.v1.TaskGroup
 	1,   // 19: weir.v1.Step.state:type_name -> weir.v1.StepState
 	10,  // 20: weir.v1.Step.tasks:type_name -> weir.v1.Task
 	62,  // 21: weir.v1.Step.outputs:type_name -> weir.v1.Step.OutputsEntry
 	29,  // 22: weir.v1.Step.assignment:type_name -> weir.v1.Assignment
-	84,  // 23: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
-	84,  // 24: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
-	84,  // 25: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
+	86,  // 23: weir.v1.Step.queued_at:type_name -> google.protobuf.Timestamp
+	86,  // 24: weir.v1.Step.started_at:type_name -> google.protobuf.Timestamp
+	86,  // 25: weir.v1.Step.ended_at:type_name -> google.protobuf.Timestamp
 	32,  // 26: weir.v1.Step.faults:type_name -> weir.v1.Fault
 	31,  // 27: weir.v1.Step.checkpoint:type_name -> weir.v1.Checkpoint
-	84,  // 28: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
+	86,  // 28: weir.v1.Step.not_before:type_name -> google.protobuf.Timestamp
 	26,  // 29: weir.v1.Step.children:type_name -> weir.v1.Children
-	88,  // 30: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
-	87,  // 31: weir.v1.Step.where:type_name -> weir.v1.Where
-	89,  // 32: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
-	90,  // 33: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
-	91,  // 34: weir.v1.Step.job:type_name -> weir.v1.JobSpec
-	92,  // 35: weir.v1.Step.yield:type_name -> weir.v1.Yield
-	93,  // 36: weir.v1.Step.software:type_name -> weir.v1.Software
-	94,  // 37: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
-	95,  // 38: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
-	96,  // 39: weir.v1.Step.approval:type_name -> weir.v1.Approval
-	97,  // 40: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
-	98,  // 41: weir.v1.Step.footprint:type_name -> weir.v1.Footprint
-	84,  // 42: weir.v1.Step.awaits_replacement_until:type_name -> google.protobuf.Timestamp
-	99,  // 43: weir.v1.Step.training_stall:type_name -> weir.v1.TrainingStall
-	100, // 44: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
-	101, // 45: weir.v1.Step.stream:type_name -> weir.v1.Stream
+	90,  // 30: weir.v1.Step.secrets:type_name -> weir.v1.SecretUse
+	89,  // 31: weir.v1.Step.where:type_name -> weir.v1.Where
+	91,  // 32: weir.v1.Step.gang:type_name -> weir.v1.CommandGang
+	92,  // 33: weir.v1.Step.ledger:type_name -> weir.v1.Ledger
+	93,  // 34: weir.v1.Step.job:type_name -> weir.v1.JobSpec
+	94,  // 35: weir.v1.Step.yield:type_name -> weir.v1.Yield
+	95,  // 36: weir.v1.Step.software:type_name -> weir.v1.Software
+	96,  // 37: weir.v1.Step.cached:type_name -> weir.v1.CachedResult
+	97,  // 38: weir.v1.Step.command_progress:type_name -> weir.v1.CommandProgress
+	98,  // 39: weir.v1.Step.approval:type_name -> weir.v1.Approval
+	99,  // 40: weir.v1.Step.verdict:type_name -> weir.v1.Verdict
+	100, // 41: weir.v1.Step.footprint:type_name -> weir.v1.Footprint
+	86,  // 42: weir.v1.Step.awaits_replacement_until:type_name -> google.protobuf.Timestamp
+	101, // 43: weir.v1.Step.training_stall:type_name -> weir.v1.TrainingStall
+	102, // 44: weir.v1.Step.python:type_name -> weir.v1.PythonEnvironment
+	103, // 45: weir.v1.Step.stream:type_name -> weir.v1.Stream
 	24,  // 46: weir.v1.Step.spikes:type_name -> weir.v1.Spike
 	16,  // 47: weir.v1.Step.replay:type_name -> weir.v1.Replay
 	19,  // 48: weir.v1.Step.verdicts:type_name -> weir.v1.JournalFinding
 	15,  // 49: weir.v1.Step.not_exact:type_name -> weir.v1.NotExact
-	102, // 50: weir.v1.Step.working_copies:type_name -> weir.v1.WorkingCopy
+	104, // 50: weir.v1.Step.working_copies:type_name -> weir.v1.WorkingCopy
 	63,  // 51: weir.v1.Step.earlier_outputs:type_name -> weir.v1.Step.EarlierOutputsEntry
 	64,  // 52: weir.v1.Step.metrics:type_name -> weir.v1.Step.MetricsEntry
 	65,  // 53: weir.v1.Step.metric_summaries:type_name -> weir.v1.Step.MetricSummariesEntry
 	14,  // 54: weir.v1.Step.hosting:type_name -> weir.v1.Hosting
 	20,  // 55: weir.v1.Step.hyperparameters:type_name -> weir.v1.Hyperparameters
-	103, // 56: weir.v1.Step.replayed:type_name -> weir.v1.ReplayedJob
+	105, // 56: weir.v1.Step.replayed:type_name -> weir.v1.ReplayedJob
 	8,   // 57: weir.v1.Hosting.worker_resources:type_name -> weir.v1.Resources
 	18,  // 58: weir.v1.Replay.difference:type_name -> weir.v1.ReplayDifference
 	17,  // 59: weir.v1.Replay.start_over:type_name -> weir.v1.StartOver
@@ -8950,137 +8978,139 @@ var file_weir_v1_run_proto_depIdxs = []int32{
 	18,  // 63: weir.v1.ReplayReport.difference:type_name -> weir.v1.ReplayDifference
 	24,  // 64: weir.v1.SpikeReport.spikes:type_name -> weir.v1.Spike
 	27,  // 65: weir.v1.Children.list:type_name -> weir.v1.Child
-	104, // 66: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
-	105, // 67: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
-	106, // 68: weir.v1.Children.search:type_name -> weir.v1.Search
+	106, // 66: weir.v1.Children.pages:type_name -> weir.v1.LoopPages
+	107, // 67: weir.v1.Children.max_failures:type_name -> weir.v1.FailureLimit
+	108, // 68: weir.v1.Children.search:type_name -> weir.v1.Search
 	0,   // 69: weir.v1.Child.state:type_name -> weir.v1.RunState
 	67,  // 70: weir.v1.Child.outputs:type_name -> weir.v1.Child.OutputsEntry
-	107, // 71: weir.v1.Child.score_origin:type_name -> weir.v1.MetricOrigin
-	7,   // 72: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
-	28,  // 73: weir.v1.Assignment.workers:type_name -> weir.v1.Member
-	28,  // 74: weir.v1.Assignment.servers:type_name -> weir.v1.Member
-	31,  // 75: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
-	30,  // 76: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
-	84,  // 77: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
-	7,   // 78: weir.v1.Copies.fence:type_name -> weir.v1.Fence
-	7,   // 79: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
-	7,   // 80: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
-	84,  // 81: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
-	108, // 82: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
-	3,   // 83: weir.v1.Fault.role:type_name -> weir.v1.Role
-	84,  // 84: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
-	6,   // 85: weir.v1.Event.kind:type_name -> weir.v1.EventKind
-	9,   // 86: weir.v1.Event.exit:type_name -> weir.v1.Exit
-	7,   // 87: weir.v1.Event.fence:type_name -> weir.v1.Fence
-	34,  // 88: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
-	36,  // 89: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
-	109, // 90: weir.v1.CodeFolder.origin:type_name -> weir.v1.CodeOrigin
-	68,  // 91: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
-	34,  // 92: weir.v1.Run.files:type_name -> weir.v1.InputFile
-	0,   // 93: weir.v1.Run.state:type_name -> weir.v1.RunState
-	13,  // 94: weir.v1.Run.steps:type_name -> weir.v1.Step
-	11,  // 95: weir.v1.Run.failure:type_name -> weir.v1.Failure
-	33,  // 96: weir.v1.Run.events:type_name -> weir.v1.Event
-	84,  // 97: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
-	84,  // 98: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
-	84,  // 99: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
-	69,  // 100: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
-	70,  // 101: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
-	71,  // 102: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
-	72,  // 103: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
-	73,  // 104: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
-	43,  // 105: weir.v1.Run.names:type_name -> weir.v1.NameUse
-	84,  // 106: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
-	110, // 107: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
-	84,  // 108: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
-	36,  // 109: weir.v1.Run.file_list:type_name -> weir.v1.Content
-	37,  // 110: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
-	111, // 111: weir.v1.Run.notify:type_name -> weir.v1.Subscription
-	112, // 112: weir.v1.Run.logged:type_name -> weir.v1.Logged
-	4,   // 113: weir.v1.Run.priority:type_name -> weir.v1.Priority
-	113, // 114: weir.v1.Run.job:type_name -> weir.v1.JobControl
-	39,  // 115: weir.v1.Run.fork:type_name -> weir.v1.Fork
-	114, // 116: weir.v1.Run.excluded_gpus:type_name -> weir.v1.ExcludedGpu
-	74,  // 117: weir.v1.Run.earlier_outputs:type_name -> weir.v1.Run.EarlierOutputsEntry
-	115, // 118: weir.v1.Run.turns:type_name -> weir.v1.Turn
-	75,  // 119: weir.v1.Run.continuations:type_name -> weir.v1.Run.ContinuationsEntry
-	31,  // 120: weir.v1.Fork.checkpoint:type_name -> weir.v1.Checkpoint
-	31,  // 121: weir.v1.Fork.best:type_name -> weir.v1.Checkpoint
-	42,  // 122: weir.v1.Fork.record:type_name -> weir.v1.ParentRecord
-	40,  // 123: weir.v1.Fork.earlier_code:type_name -> weir.v1.CodeSpan
-	41,  // 124: weir.v1.ParentRecord.revision:type_name -> weir.v1.Revision
-	43,  // 125: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
-	84,  // 126: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
-	44,  // 127: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
-	76,  // 128: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
-	7,   // 129: weir.v1.Progress.fence:type_name -> weir.v1.Fence
-	90,  // 130: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
-	84,  // 131: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
-	44,  // 132: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
-	77,  // 133: weir.v1.ModelVersion.displaced:type_name -> weir.v1.ModelVersion.DisplacedEntry
-	116, // 134: weir.v1.ModelVersion.rejections:type_name -> weir.v1.VersionRejection
-	10,  // 135: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
-	84,  // 136: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
-	84,  // 137: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
-	8,   // 138: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
-	52,  // 139: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
-	117, // 140: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
-	118, // 141: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
-	51,  // 142: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
-	50,  // 143: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
-	119, // 144: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
-	87,  // 145: weir.v1.Deployment.where:type_name -> weir.v1.Where
-	49,  // 146: weir.v1.Deployment.losses:type_name -> weir.v1.ProcessLoss
-	84,  // 147: weir.v1.Deployment.moved_at:type_name -> google.protobuf.Timestamp
-	84,  // 148: weir.v1.ProcessLoss.time:type_name -> google.protobuf.Timestamp
-	9,   // 149: weir.v1.ProcessLoss.exit:type_name -> weir.v1.Exit
-	120, // 150: weir.v1.ProcessLoss.runtime:type_name -> weir.v1.RuntimeExit
-	121, // 151: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
-	122, // 152: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
-	111, // 153: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
-	123, // 154: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
-	124, // 155: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
-	84,  // 156: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
-	118, // 157: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
-	8,   // 158: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
-	84,  // 159: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
-	87,  // 160: weir.v1.Exchange.where:type_name -> weir.v1.Where
-	8,   // 161: weir.v1.Node.capacity:type_name -> weir.v1.Resources
-	8,   // 162: weir.v1.Node.used:type_name -> weir.v1.Resources
-	84,  // 163: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
-	84,  // 164: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
-	84,  // 165: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
-	84,  // 166: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
-	78,  // 167: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
-	79,  // 168: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
-	8,   // 169: weir.v1.Node.largest:type_name -> weir.v1.Resources
-	54,  // 170: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
-	84,  // 171: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
-	125, // 172: weir.v1.Node.withheld_gpus:type_name -> weir.v1.WithheldGpu
-	84,  // 173: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
-	54,  // 174: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
-	125, // 175: weir.v1.NodeHealth.failed_gpus:type_name -> weir.v1.WithheldGpu
-	38,  // 176: weir.v1.RunRecord.run:type_name -> weir.v1.Run
-	31,  // 177: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
-	57,  // 178: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
-	126, // 179: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
-	0,   // 180: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
-	84,  // 181: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
-	84,  // 182: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
-	84,  // 183: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
-	80,  // 184: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
-	81,  // 185: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
-	82,  // 186: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
-	110, // 187: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
-	1,   // 188: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
-	43,  // 189: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
-	127, // 190: weir.v1.Step.MetricSummariesEntry.value:type_name -> weir.v1.MetricSummary
-	128, // 191: weir.v1.Run.ContinuationsEntry.value:type_name -> weir.v1.Continuation
-	192, // [192:192] is the sub-list for method output_type
-	192, // [192:192] is the sub-list for method input_type
-	192, // [192:192] is the sub-list for extension type_name
-	192, // [192:192] is the sub-list for extension extendee
-	0,   // [0:192] is the sub-list for field type_name
+	109, // 71: weir.v1.Child.score_origin:type_name -> weir.v1.MetricOrigin
+	68,  // 72: weir.v1.Child.doubts:type_name -> weir.v1.Child.DoubtsEntry
+	7,   // 73: weir.v1.Assignment.fence:type_name -> weir.v1.Fence
+	28,  // 74: weir.v1.Assignment.workers:type_name -> weir.v1.Member
+	28,  // 75: weir.v1.Assignment.servers:type_name -> weir.v1.Member
+	31,  // 76: weir.v1.Assignment.restore:type_name -> weir.v1.Checkpoint
+	30,  // 77: weir.v1.Assignment.copies:type_name -> weir.v1.Copies
+	86,  // 78: weir.v1.Assignment.short_since:type_name -> google.protobuf.Timestamp
+	7,   // 79: weir.v1.Copies.fence:type_name -> weir.v1.Fence
+	7,   // 80: weir.v1.Copies.inherited:type_name -> weir.v1.Fence
+	7,   // 81: weir.v1.Copies.promoted:type_name -> weir.v1.Fence
+	86,  // 82: weir.v1.Checkpoint.committed_at:type_name -> google.protobuf.Timestamp
+	110, // 83: weir.v1.Checkpoint.losses:type_name -> weir.v1.SegmentLosses
+	3,   // 84: weir.v1.Fault.role:type_name -> weir.v1.Role
+	86,  // 85: weir.v1.Event.time:type_name -> google.protobuf.Timestamp
+	6,   // 86: weir.v1.Event.kind:type_name -> weir.v1.EventKind
+	9,   // 87: weir.v1.Event.exit:type_name -> weir.v1.Exit
+	7,   // 88: weir.v1.Event.fence:type_name -> weir.v1.Fence
+	34,  // 89: weir.v1.InputFiles.files:type_name -> weir.v1.InputFile
+	36,  // 90: weir.v1.CodeFolder.content:type_name -> weir.v1.Content
+	111, // 91: weir.v1.CodeFolder.origin:type_name -> weir.v1.CodeOrigin
+	69,  // 92: weir.v1.Run.inputs:type_name -> weir.v1.Run.InputsEntry
+	34,  // 93: weir.v1.Run.files:type_name -> weir.v1.InputFile
+	0,   // 94: weir.v1.Run.state:type_name -> weir.v1.RunState
+	13,  // 95: weir.v1.Run.steps:type_name -> weir.v1.Step
+	11,  // 96: weir.v1.Run.failure:type_name -> weir.v1.Failure
+	33,  // 97: weir.v1.Run.events:type_name -> weir.v1.Event
+	86,  // 98: weir.v1.Run.submitted_at:type_name -> google.protobuf.Timestamp
+	86,  // 99: weir.v1.Run.started_at:type_name -> google.protobuf.Timestamp
+	86,  // 100: weir.v1.Run.ended_at:type_name -> google.protobuf.Timestamp
+	70,  // 101: weir.v1.Run.workflows:type_name -> weir.v1.Run.WorkflowsEntry
+	71,  // 102: weir.v1.Run.around:type_name -> weir.v1.Run.AroundEntry
+	72,  // 103: weir.v1.Run.doubts:type_name -> weir.v1.Run.DoubtsEntry
+	73,  // 104: weir.v1.Run.results:type_name -> weir.v1.Run.ResultsEntry
+	74,  // 105: weir.v1.Run.outputs:type_name -> weir.v1.Run.OutputsEntry
+	75,  // 106: weir.v1.Run.tags:type_name -> weir.v1.Run.TagsEntry
+	43,  // 107: weir.v1.Run.names:type_name -> weir.v1.NameUse
+	86,  // 108: weir.v1.Run.fired_at:type_name -> google.protobuf.Timestamp
+	112, // 109: weir.v1.Run.logical_time:type_name -> weir.v1.LogicalTime
+	86,  // 110: weir.v1.Run.deadline_at:type_name -> google.protobuf.Timestamp
+	36,  // 111: weir.v1.Run.file_list:type_name -> weir.v1.Content
+	37,  // 112: weir.v1.Run.code:type_name -> weir.v1.CodeFolder
+	113, // 113: weir.v1.Run.notify:type_name -> weir.v1.Subscription
+	114, // 114: weir.v1.Run.logged:type_name -> weir.v1.Logged
+	4,   // 115: weir.v1.Run.priority:type_name -> weir.v1.Priority
+	115, // 116: weir.v1.Run.job:type_name -> weir.v1.JobControl
+	39,  // 117: weir.v1.Run.fork:type_name -> weir.v1.Fork
+	116, // 118: weir.v1.Run.excluded_gpus:type_name -> weir.v1.ExcludedGpu
+	76,  // 119: weir.v1.Run.earlier_outputs:type_name -> weir.v1.Run.EarlierOutputsEntry
+	117, // 120: weir.v1.Run.turns:type_name -> weir.v1.Turn
+	77,  // 121: weir.v1.Run.continuations:type_name -> weir.v1.Run.ContinuationsEntry
+	31,  // 122: weir.v1.Fork.checkpoint:type_name -> weir.v1.Checkpoint
+	31,  // 123: weir.v1.Fork.best:type_name -> weir.v1.Checkpoint
+	42,  // 124: weir.v1.Fork.record:type_name -> weir.v1.ParentRecord
+	40,  // 125: weir.v1.Fork.earlier_code:type_name -> weir.v1.CodeSpan
+	41,  // 126: weir.v1.ParentRecord.revision:type_name -> weir.v1.Revision
+	43,  // 127: weir.v1.Lineage.made_from:type_name -> weir.v1.NameUse
+	86,  // 128: weir.v1.NamedVersion.created_at:type_name -> google.protobuf.Timestamp
+	44,  // 129: weir.v1.NamedVersion.lineage:type_name -> weir.v1.Lineage
+	78,  // 130: weir.v1.Progress.contributions:type_name -> weir.v1.Progress.ContributionsEntry
+	7,   // 131: weir.v1.Progress.fence:type_name -> weir.v1.Fence
+	92,  // 132: weir.v1.Progress.ledger:type_name -> weir.v1.Ledger
+	86,  // 133: weir.v1.ModelVersion.created_at:type_name -> google.protobuf.Timestamp
+	44,  // 134: weir.v1.ModelVersion.lineage:type_name -> weir.v1.Lineage
+	79,  // 135: weir.v1.ModelVersion.displaced:type_name -> weir.v1.ModelVersion.DisplacedEntry
+	118, // 136: weir.v1.ModelVersion.rejections:type_name -> weir.v1.VersionRejection
+	10,  // 137: weir.v1.Deployment.tasks:type_name -> weir.v1.Task
+	86,  // 138: weir.v1.Deployment.created_at:type_name -> google.protobuf.Timestamp
+	86,  // 139: weir.v1.Deployment.updated_at:type_name -> google.protobuf.Timestamp
+	8,   // 140: weir.v1.Deployment.resources:type_name -> weir.v1.Resources
+	52,  // 141: weir.v1.Deployment.next:type_name -> weir.v1.Exchange
+	119, // 142: weir.v1.Deployment.trial:type_name -> weir.v1.Trial
+	120, // 143: weir.v1.Deployment.earlier:type_name -> weir.v1.ServedVersion
+	51,  // 144: weir.v1.Deployment.notes:type_name -> weir.v1.DeploymentNote
+	50,  // 145: weir.v1.Deployment.settings:type_name -> weir.v1.DeploymentSettings
+	121, // 146: weir.v1.Deployment.layout:type_name -> weir.v1.Layout
+	89,  // 147: weir.v1.Deployment.where:type_name -> weir.v1.Where
+	49,  // 148: weir.v1.Deployment.losses:type_name -> weir.v1.ProcessLoss
+	86,  // 149: weir.v1.Deployment.moved_at:type_name -> google.protobuf.Timestamp
+	86,  // 150: weir.v1.ProcessLoss.time:type_name -> google.protobuf.Timestamp
+	9,   // 151: weir.v1.ProcessLoss.exit:type_name -> weir.v1.Exit
+	122, // 152: weir.v1.ProcessLoss.runtime:type_name -> weir.v1.RuntimeExit
+	123, // 153: weir.v1.DeploymentSettings.measures:type_name -> weir.v1.Measures
+	124, // 154: weir.v1.DeploymentSettings.labels:type_name -> weir.v1.LabelWindow
+	113, // 155: weir.v1.DeploymentSettings.notify:type_name -> weir.v1.Subscription
+	125, // 156: weir.v1.DeploymentSettings.alerts:type_name -> weir.v1.DeploymentCondition
+	126, // 157: weir.v1.DeploymentSettings.drift:type_name -> weir.v1.DriftSettings
+	86,  // 158: weir.v1.DeploymentNote.time:type_name -> google.protobuf.Timestamp
+	120, // 159: weir.v1.Exchange.version:type_name -> weir.v1.ServedVersion
+	8,   // 160: weir.v1.Exchange.resources:type_name -> weir.v1.Resources
+	86,  // 161: weir.v1.Exchange.started_at:type_name -> google.protobuf.Timestamp
+	89,  // 162: weir.v1.Exchange.where:type_name -> weir.v1.Where
+	8,   // 163: weir.v1.Node.capacity:type_name -> weir.v1.Resources
+	8,   // 164: weir.v1.Node.used:type_name -> weir.v1.Resources
+	86,  // 165: weir.v1.Node.connected_at:type_name -> google.protobuf.Timestamp
+	86,  // 166: weir.v1.Node.away_since:type_name -> google.protobuf.Timestamp
+	86,  // 167: weir.v1.Node.drained_at:type_name -> google.protobuf.Timestamp
+	86,  // 168: weir.v1.Node.drained_until:type_name -> google.protobuf.Timestamp
+	80,  // 169: weir.v1.Node.labels:type_name -> weir.v1.Node.LabelsEntry
+	81,  // 170: weir.v1.Node.given_labels:type_name -> weir.v1.Node.GivenLabelsEntry
+	8,   // 171: weir.v1.Node.largest:type_name -> weir.v1.Resources
+	54,  // 172: weir.v1.Node.fault:type_name -> weir.v1.NodeFault
+	86,  // 173: weir.v1.Node.stopping_since:type_name -> google.protobuf.Timestamp
+	127, // 174: weir.v1.Node.withheld_gpus:type_name -> weir.v1.WithheldGpu
+	86,  // 175: weir.v1.NodeFault.since:type_name -> google.protobuf.Timestamp
+	54,  // 176: weir.v1.NodeHealth.fault:type_name -> weir.v1.NodeFault
+	127, // 177: weir.v1.NodeHealth.failed_gpus:type_name -> weir.v1.WithheldGpu
+	38,  // 178: weir.v1.RunRecord.run:type_name -> weir.v1.Run
+	31,  // 179: weir.v1.RunRecord.checkpoints:type_name -> weir.v1.Checkpoint
+	57,  // 180: weir.v1.RunBatch.records:type_name -> weir.v1.RunRecord
+	128, // 181: weir.v1.RunBatch.removed:type_name -> weir.v1.RemovedRun
+	0,   // 182: weir.v1.RunSummary.state:type_name -> weir.v1.RunState
+	86,  // 183: weir.v1.RunSummary.submitted_at:type_name -> google.protobuf.Timestamp
+	86,  // 184: weir.v1.RunSummary.started_at:type_name -> google.protobuf.Timestamp
+	86,  // 185: weir.v1.RunSummary.ended_at:type_name -> google.protobuf.Timestamp
+	82,  // 186: weir.v1.RunSummary.tags:type_name -> weir.v1.RunSummary.TagsEntry
+	83,  // 187: weir.v1.RunSummary.params:type_name -> weir.v1.RunSummary.ParamsEntry
+	84,  // 188: weir.v1.RunSummary.metrics:type_name -> weir.v1.RunSummary.MetricsEntry
+	112, // 189: weir.v1.RunSummary.logical_time:type_name -> weir.v1.LogicalTime
+	1,   // 190: weir.v1.RunSummary.step_states:type_name -> weir.v1.StepState
+	43,  // 191: weir.v1.RunSummary.datasets:type_name -> weir.v1.NameUse
+	129, // 192: weir.v1.Step.MetricSummariesEntry.value:type_name -> weir.v1.MetricSummary
+	130, // 193: weir.v1.Run.ContinuationsEntry.value:type_name -> weir.v1.Continuation
+	194, // [194:194] is the sub-list for method output_type
+	194, // [194:194] is the sub-list for method input_type
+	194, // [194:194] is the sub-list for extension type_name
+	194, // [194:194] is the sub-list for extension extendee
+	0,   // [0:194] is the sub-list for field type_name
 }
 
 func init() { file_weir_v1_run_proto_init() }
@@ -9123,7 +9153,7 @@ func file_weir_v1_run_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_weir_v1_run_proto_rawDesc), len(file_weir_v1_run_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   76,
+			NumMessages:   78,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

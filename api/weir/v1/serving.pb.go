@@ -1547,7 +1547,9 @@ type HeldStatus struct {
 	TableBytes uint64 `protobuf:"varint,701,opt,name=table_bytes,json=tableBytes,proto3" json:"table_bytes,omitempty"`
 	FixedBytes uint64 `protobuf:"varint,702,opt,name=fixed_bytes,json=fixedBytes,proto3" json:"fixed_bytes,omitempty"`
 	// The version runs in a separate program, such as Python.
-	UserCode      bool `protobuf:"varint,6,opt,name=user_code,json=userCode,proto3" json:"user_code,omitempty"`
+	UserCode bool `protobuf:"varint,6,opt,name=user_code,json=userCode,proto3" json:"user_code,omitempty"`
+	// A known error in the predictions of a loaded version, with its remedy. No deployment starts to serve such a version.
+	Defect        string `protobuf:"bytes,3580,opt,name=defect,proto3" json:"defect,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1643,6 +1645,13 @@ func (x *HeldStatus) GetUserCode() bool {
 		return x.UserCode
 	}
 	return false
+}
+
+func (x *HeldStatus) GetDefect() string {
+	if x != nil {
+		return x.Defect
+	}
+	return ""
 }
 
 // ServingLoad is the load on a node's gateway since its last report. It is not written to the Raft log.
@@ -2212,7 +2221,7 @@ const file_weir_v1_serving_proto_rawDesc = "" +
 	"deployment\x18\x01 \x01(\tR\n" +
 	"deployment\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x14\n" +
-	"\x05cause\x18\x03 \x01(\tR\x05cause\"\x91\x02\n" +
+	"\x05cause\x18\x03 \x01(\tR\x05cause\"\xaa\x02\n" +
 	"\n" +
 	"HeldStatus\x12\x1e\n" +
 	"\n" +
@@ -2227,7 +2236,8 @@ const file_weir_v1_serving_proto_rawDesc = "" +
 	"tableBytes\x12 \n" +
 	"\vfixed_bytes\x18\xbe\x05 \x01(\x04R\n" +
 	"fixedBytes\x12\x1b\n" +
-	"\tuser_code\x18\x06 \x01(\bR\buserCode\"\x9f\x01\n" +
+	"\tuser_code\x18\x06 \x01(\bR\buserCode\x12\x17\n" +
+	"\x06defect\x18\xfc\x1b \x01(\tR\x06defect\"\x9f\x01\n" +
 	"\vServingLoad\x12\"\n" +
 	"\fmilliseconds\x18\x01 \x01(\x04R\fmilliseconds\x129\n" +
 	"\vdeployments\x18\x02 \x03(\v2\x17.weir.v1.DeploymentLoadR\vdeployments\x121\n" +

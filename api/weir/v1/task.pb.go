@@ -1603,7 +1603,9 @@ func (x *ReplayPlan) GetReportsFaults() bool {
 type TaskFolder struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A tar archive to unpack into the directory; unset for an empty directory.
-	Code          *Content `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
+	Code *Content `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
+	// The paths that the upload of the code has left out, because Git ignores them. Since edition 9.
+	Ignored       []string `protobuf:"bytes,3580,rep,name=ignored,proto3" json:"ignored,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1641,6 +1643,13 @@ func (*TaskFolder) Descriptor() ([]byte, []int) {
 func (x *TaskFolder) GetCode() *Content {
 	if x != nil {
 		return x.Code
+	}
+	return nil
+}
+
+func (x *TaskFolder) GetIgnored() []string {
+	if x != nil {
+		return x.Ignored
 	}
 	return nil
 }
@@ -3427,10 +3436,11 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"start_over\x18\x03 \x01(\v2\x12.weir.v1.StartOverR\tstartOver\x12\x1b\n" +
 	"\tnot_exact\x18\x04 \x01(\bR\bnotExact\x12\x1a\n" +
 	"\bcautious\x18\x05 \x01(\bR\bcautious\x12%\n" +
-	"\x0ereports_faults\x18\x06 \x01(\bR\rreportsFaults\"2\n" +
+	"\x0ereports_faults\x18\x06 \x01(\bR\rreportsFaults\"M\n" +
 	"\n" +
 	"TaskFolder\x12$\n" +
-	"\x04code\x18\x01 \x01(\v2\x10.weir.v1.ContentR\x04code\"#\n" +
+	"\x04code\x18\x01 \x01(\v2\x10.weir.v1.ContentR\x04code\x12\x19\n" +
+	"\aignored\x18\xfc\x1b \x03(\tR\aignored\"#\n" +
 	"\x0fGetScopeRequest\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\"\xd1\b\n" +
 	"\n" +
