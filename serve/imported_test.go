@@ -2,12 +2,15 @@ package serve
 
 import (
 	"errors"
+	"log/slog"
+	"strings"
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/runtime/imported"
+	"github.com/weir-ml/weir/internal/runtime/imported/importedtest"
 	"github.com/weir-ml/weir/model/foreign"
 )
 
@@ -42,5 +45,23 @@ func TestImportedModelReservesMemoryForLoading(t *testing.T) {
 			s.release(v)
 		}
 		s.close()
+	}
+}
+
+func TestVersionWithADefectIsLoadedAndReported(t *testing.T) {
+	store, err := blob.Open(t.Context(), "mem://")
+	if err != nil {
+		t.Fatal(err)
+	}
+	exported := importedtest.RegisterDefective(t, store, "../model/onnx/testdata/scikit-forest.onnx")
+	p := New(Config{Store: store, Logger: slog.New(slog.DiscardHandler)})
+	defer p.Close()
+	desired := &desiredVersion{version: &weirv1.ServedVersion{Prefix: exported.Prefix, Digest: exported.Digest, Runtime: exported.Runtime}}
+	if desired.entry, err = p.cache.acquire(t.Context(), desired.version, false); err != nil {
+		t.Fatal(err)
+	}
+	defer p.cache.release(desired.entry)
+	if status := newReconciler(p).status(desired); status.Error != "" || !strings.Contains(status.Defect, "push the model again") {
+		t.Errorf("the status is %v", status)
 	}
 }

@@ -182,12 +182,16 @@ func (c *modelCache) readImported(
 	if err := reserve(neededBytes); err != nil {
 		return nil, 0, err
 	}
-	m, err := imported.Load(ctx, c.runtimes, version)
+	var defect string
+	cfg := c.runtimes
+	cfg.OnDefect = func(found string) { defect = found }
+	m, err := imported.Load(ctx, cfg, version)
 	if err != nil {
 		return nil, 0, err
 	}
 	l := newImported(m, version.GetDigest())
 	l.hasProgram = hasProgram
+	l.defect = defect
 	l.monitorImported(d.Baseline, d.OutputBaseline)
 	return l, max(neededBytes, entryOverheadBytes+m.Bytes()), nil
 }

@@ -29,6 +29,8 @@ type loadedModel struct {
 	engine
 	digest   string
 	protocol *protocol.Model
+	// defect is a known error in the predictions of an imported model, or empty.
+	defect string
 	// workflow names the workflow that wrote the checkpoint. It is empty for a registered version.
 	workflow string
 	// table holds the checkpoint's embedding rows, so that the training job's next checkpoint can reuse the unchanged

@@ -85,6 +85,7 @@ func (r *reconciler) status(w *desiredVersion) *weirv1.HeldStatus {
 		status.FixedBytes = uint64(memErr.fixedBytes)
 	case w.entry != nil:
 		status.MemoryBytes = uint64(r.process.cache.bytesOf(w.entry))
+		status.Defect = w.entry.defect
 	}
 	if w.err != nil {
 		status.Error = wrapLoading(w.version, w.err).Error()

@@ -5,8 +5,8 @@ const (
 	// FiniteValidation gives a version no validation scores if one of its predictions is not finite. Earlier editions may
 	// select it by a metric such as accuracy, which is still finite.
 	FiniteValidation Edition = 9
-	// RefusedImports makes a step fail to load a version that an earlier release has imported incorrectly. Earlier editions
-	// add a note.
+	// RefusedImports makes a step fail to load or copy a version that an earlier release has imported incorrectly. Earlier
+	// editions add a note.
 	RefusedImports Edition = 9
 	// ScoredLabels scores the class that an imported model returns. Earlier editions score its most probable class.
 	ScoredLabels Edition = 9

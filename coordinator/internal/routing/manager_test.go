@@ -290,3 +290,28 @@ func TestPlacementFollowsPoolSize(t *testing.T) {
 		t.Errorf("the largest deployment is placed on %v", ids)
 	}
 }
+
+func TestVersionWithADefectOnlyKeepsServing(t *testing.T) {
+	s := newHarness(t, 4<<30)
+	deploy := func(name string, version int, settings, defect string) {
+		s.deploy(name, version, settings)
+		for range 2 { // New processes report in the second round.
+			s.settle()
+			for _, spec := range stateview.Desired(s.machine) {
+				s.RecordStatuses(spec.TaskId, []*weirv1.HeldStatus{{Deployment: name, Version: uint64(version), Digest: fmt.Sprint(version), Defect: defect}})
+			}
+		}
+		s.settle()
+	}
+	deploy("old", 1, "", "") // An earlier release reports no defects.
+	deploy("old", 1, `, "isolated": true`, "push it again")
+	deploy("old", 2, "", "")
+	deploy("old", 1, "", "push it again")
+	if d := s.machine.DeploymentByName("old"); d.Version != 1 || d.Pool != "" || d.Problem != "" {
+		t.Errorf("the deployment could not be moved and rolled back: %v", d)
+	}
+	deploy("new", 1, "", "push it again")
+	if d := s.machine.DeploymentByName("new"); d.GetVersion() != 0 || d.GetProblem() != "m@1 was imported incorrectly: push it again" {
+		t.Errorf("the new deployment is %v", d)
+	}
+}

@@ -92,6 +92,8 @@ func (s *Manager) readiness(deployment string, request stateview.LoadRequest, ve
 		}
 		switch status := proc.loaded[modelKeyOf(deployment, version)]; {
 		case status == nil:
+		case status.Defect != "" && !slices.Contains(request.Accepted, version.Digest):
+			problem = fmt.Sprintf("%s@%d was imported incorrectly: %s", version.Model, version.Version, status.Defect)
 		case status.Error == "":
 			ready++
 		case status.UserCode && request.MayMove: // The process has refused the version; see newUserCode.

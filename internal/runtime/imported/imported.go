@@ -51,6 +51,8 @@ type Config struct {
 	// RefusesDefects makes Load fail for a version that an earlier release has imported incorrectly. Otherwise that is a
 	// warning, so that an upgrade stops no deployment.
 	RefusesDefects bool
+	// OnDefect, if not nil, is called during Load with the first defect of a version that is loaded nevertheless.
+	OnDefect func(defect string)
 	// OnExit, if not nil, is called when the runtime process of the loaded model at prefix exits or hangs. cause is as in
 	// weirv1.RuntimeExit. It must not block.
 	OnExit func(prefix, cause string)
@@ -70,10 +72,18 @@ func (cfg Config) reportDefects(prefix string, defects []string) error {
 	if cfg.RefusesDefects && len(defects) > 0 {
 		return &DefectError{defects[0]}
 	}
+	if cfg.OnDefect != nil && len(defects) > 0 {
+		cfg.OnDefect(defects[0])
+	}
 	for _, defect := range defects {
 		cfg.warn(prefix, defect)
 	}
 	return nil
+}
+
+// MayHaveDefects reports whether Load looks for defects in the models of a runtime.
+func MayHaveDefects(runtime string) bool {
+	return runtime == foreign.ONNX || runtime == foreign.Torch || runtime == foreign.Transformers
 }
 
 // DefectError reports that a version was imported incorrectly. Loading it again fails again.

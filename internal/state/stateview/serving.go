@@ -32,6 +32,9 @@ type LoadRequest struct {
 	Versions  []*weirv1.ServedVersion
 	// Awaited is the subset of Versions that an exchange or rollout is waiting for.
 	Awaited []*weirv1.ServedVersion
+	// Accepted has the digests of the versions that the deployment serves or can roll back to. A defect does not stop those, so that
+	// the deployment can still be scaled, moved and rolled back. It is set only with Awaited.
+	Accepted []string
 	// Measures are the custom metrics that the processes compute on requests, or nil for only the standard ones.
 	Measures *weirv1.Measures
 	// Generation is set for the processes that will replace the deployment's current ones.
@@ -119,11 +122,26 @@ func ServedOf(m *state.Machine, name string) (Served, bool) {
 		s.Loads = append(s.Loads, current)
 	}
 	for i := range s.Loads {
+		if len(s.Loads[i].Awaited) > 0 {
+			s.Loads[i].Accepted = acceptedDigests(d)
+		}
 		s.Loads[i].Measures = measuresOf(d)
 		s.Loads[i].HasUserCode = d.UserCode
 		s.Loads[i].MayMove = m.IsolatesDeployments() && (!d.UserCode || d.Next != nil)
 	}
 	return s, true
+}
+
+// acceptedDigests returns LoadRequest.Accepted.
+func acceptedDigests(d *weirv1.Deployment) []string {
+	digests := []string{d.Digest}
+	if d.Trial.GetReady() {
+		digests = append(digests, d.Trial.Version.GetDigest())
+	}
+	for _, version := range d.Earlier {
+		digests = append(digests, version.GetDigest())
+	}
+	return digests
 }
 
 // applyShards adapts the route and the load request of a deployment's current processes to its shards. r may be nil.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/runtime/imported/importedtest"
 	"github.com/weir-ml/weir/worker/internal/operator"
 )
 
@@ -46,5 +47,15 @@ func TestImportedModelIsScoredByItsOwnLabel(t *testing.T) {
 	outputs := f.run("evaluate", object{"data": f.withStatus("a > -1.05"), "model": m})
 	if outputs["accuracy"] != 1.0 || outputs["recall"] != 1.0 || outputs["precision"] != 1.0 {
 		t.Errorf("got accuracy %v, recall %v and precision %v, want 1", outputs["accuracy"], outputs["recall"], outputs["precision"])
+	}
+}
+
+func TestVersionWithADefectIsNotCopied(t *testing.T) {
+	f := newImportFixture(t)
+	f.run("export", object{"model": f.register("scikit-forest", "status", "down", "up"), "name": "copy"})
+	defective := importedtest.RegisterDefective(t, f.store, "../../../model/onnx/testdata/scikit-forest.onnx")
+	_, err := f.try("export", object{"model": defective, "name": "copy"})
+	if !operator.IsPermanent(err) || !strings.Contains(err.Error(), "push the model again") {
+		t.Errorf("got %v, want a refusal", err)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob"
@@ -63,6 +64,9 @@ func exportCopy(ctx context.Context, step Step, t model.Trained, name string) (m
 	if err := setDecision(d, t.Decision); err != nil {
 		return nil, err
 	}
+	if err := checkDefects(ctx, step, t.Prefix, d); err != nil {
+		return nil, err
+	}
 	noteHiddenRecords(step, t.Prefix)
 	if d.Verification, err = foreign.ReadVerification(ctx, step.Store, t.Prefix); err != nil {
 		return nil, err
@@ -82,6 +86,28 @@ func exportCopy(ctx context.Context, step Step, t model.Trained, name string) (m
 	}
 	exported, err := storeImported(ctx, step.Store, name, d, paths)
 	return map[string]any{"model": exported}, err
+}
+
+// checkDefects refuses a version that an earlier release has imported incorrectly. Only its runtime can tell. A copy does not
+// need the runtime, so a node that cannot load the version leaves the check to its deployment.
+func checkDefects(ctx context.Context, step Step, prefix string, d *foreign.Description) error {
+	if !edition.Edition(step.Spec.GetEdition()).Has(edition.RefusedImports) || !imported.MayHaveDefects(d.Runtime) {
+		return nil
+	}
+	if err := RequireMemory(step.Spec, importedBytes(d.Runtime, d.Bytes())); err != nil {
+		return err
+	}
+	cfg := imported.Config{Store: step.Store, Logger: step.Logger, RefusesDefects: true}
+	loaded, err := imported.Load(ctx, cfg, &weirv1.ServedVersion{Prefix: prefix})
+	if defect, ok := errors.AsType[*imported.DefectError](err); ok {
+		return Permanent(fmt.Errorf("model: it was imported incorrectly: %w", defect))
+	}
+	if err != nil {
+		step.Logger.Warn("cannot check the model for defects", "error", err)
+		return nil
+	}
+	_ = loaded.Close() // No prediction is pending.
+	return nil
 }
 
 // importFile checks a model file with synthetic records, and writes it to a store.
