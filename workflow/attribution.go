@@ -3,6 +3,7 @@ package workflow
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -55,11 +56,13 @@ func IsDoubtful(run *weirv1.Run, step *weirv1.Step, metric string) bool {
 	return refusesDoubtfulScores(run) && doubtAbout(step, metric) != ""
 }
 
-// reportDoubt adds to the row of a trial that has succeeded why its score must not be ranked, and its unscored models.
+// reportDoubt adds to the row of a child run that has succeeded why its score must not be ranked, which of its outputs must
+// not decide a condition, and its unscored models.
 func reportDoubt(sweep *weirv1.Children, row *weirv1.Child, trial *weirv1.Run) {
 	if !refusesDoubtfulScores(trial) {
 		return
 	}
+	row.Doubts = resultDoubts(trial, row.Outputs)
 	if row.ScoreOrigin == weirv1.MetricOrigin_METRIC_ORIGIN_OTHER_WEIGHTS { // It now fails the sweep, so only the cases below set it.
 		row.ScoreOrigin = weirv1.MetricOrigin_METRIC_ORIGIN_UNSPECIFIED
 	}
@@ -71,6 +74,9 @@ func reportDoubt(sweep *weirv1.Children, row *weirv1.Child, trial *weirv1.Run) {
 	}
 	step, name := scoreSource(sweep, trial)
 	if step == nil {
+		if doubt := row.Doubts[sweep.Score]; doubt != "" { // The score comes from a nested run.
+			row.ScoreOrigin, row.Reason = weirv1.MetricOrigin_METRIC_ORIGIN_OTHER_WEIGHTS, doubt
+		}
 		return
 	}
 	if function, _ := splitScore(sweep.Score); function != "" && len(step.MetricSummaries[name].GetSeries()) == 0 {
@@ -102,15 +108,104 @@ func conditionProblem(run *weirv1.Run, step *weirv1.Step) string {
 	if !refusesDoubtfulScores(run) {
 		return ""
 	}
-	for _, source := range run.Steps {
-		for _, name := range slices.Concat(sortedKeys(source.MetricSummaries), classMetrics) {
-			doubt := doubtAbout(source, name)
-			if doubt != "" && source.State == weirv1.StepState_STEP_STATE_SUCCEEDED && mentions(step.When, source.Name, name) {
-				return fmt.Sprintf("condition %q: %s", step.When, doubt)
-			}
+	p := &planner{run: run}
+	references, _, _ := expression.ConditionReferences(step.When, p.pathLength) // Compile has checked it.
+	for _, r := range references {
+		if doubt := doubtAboutReference(run, r.Path); doubt != "" {
+			return fmt.Sprintf("condition %q: %s", step.When, doubt)
 		}
 	}
 	return ""
+}
+
+// doubtAboutReference is doubtAbout for the value of a reference, which may come from a parent or a child run.
+func doubtAboutReference(run *weirv1.Run, path []string) string {
+	p := &planner{run: run}
+	if _, isCaptured := p.captured(path); isCaptured || path[0] != "steps" || len(path) < 3 {
+		return run.Doubts[strings.Join(path, ".")]
+	}
+	step, err := findStep(run, path[1])
+	output := strings.Join(path[2:], ".")
+	switch {
+	case err != nil:
+		return ""
+	case step.Children != nil:
+		return doubtAboutChildren(step.Children, output)
+	case step.State != weirv1.StepState_STEP_STATE_SUCCEEDED:
+		return ""
+	}
+	return doubtAbout(step, output)
+}
+
+// doubtAboutChildren is doubtAbout for an output of a loop or a sub-workflow.
+func doubtAboutChildren(children *weirv1.Children, output string) string {
+	rows := children.List
+	if name, isOfBest := strings.CutPrefix(output, "best."); isOfBest && children.Loop {
+		best := BestChild(children)
+		if best < 0 {
+			return ""
+		}
+		rows, output = FoldsOf(children, rows[best]), name
+	}
+	for _, row := range rows {
+		if doubt := row.Doubts[output]; doubt != "" {
+			return fmt.Sprintf("run %d: %s", row.Number, doubt)
+		}
+	}
+	return ""
+}
+
+// doubtAboutTemplate returns the first doubt about the references in a string. about is given the path of each.
+func doubtAboutTemplate(template string, about func(path []string) string) string {
+	references, _ := expression.References(template) // Compile has checked it.
+	for _, r := range references {
+		if doubt := about(r.Path); doubt != "" {
+			return doubt
+		}
+	}
+	return ""
+}
+
+// resultDoubts returns Child.doubts for the outputs that a parent keeps of a child run.
+func resultDoubts(child *weirv1.Run, outputs map[string]string) map[string]string {
+	doubts := make(map[string]string)
+	for name := range outputs {
+		doubts[name] = doubtAboutTemplate(child.Results[name], func(path []string) string { return doubtAboutReference(child, path) })
+	}
+	return withoutEmpty(doubts)
+}
+
+// inheritedDoubts returns Run.doubts for a new child run of a step.
+func inheritedDoubts(parent *weirv1.Run, step *weirv1.Step, child *weirv1.Run) map[string]string {
+	if !refusesDoubtfulScores(parent) {
+		return nil
+	}
+	doubts := make(map[string]string)
+	inParent := func(path []string) string { return doubtAboutReference(parent, path) }
+	if strings.Contains(child.Body, "#") {
+		for name := range child.Inputs {
+			doubts["inputs."+name] = parent.Doubts["inputs."+name]
+		}
+		for name := range child.Around {
+			doubts[name] = inParent(strings.Split(name, "."))
+		}
+		return withoutEmpty(doubts)
+	}
+	var inputs map[string]json.RawMessage
+	_ = json.Unmarshal([]byte(step.Children.With), &inputs) // bindInputs reports the error.
+	for name, template := range inputs {
+		doubts["inputs."+name] = doubtAboutTemplate(string(template), inParent)
+	}
+	return withoutEmpty(doubts)
+}
+
+// withoutEmpty deletes the entries without a doubt, and returns nil if none remains.
+func withoutEmpty(doubts map[string]string) map[string]string {
+	maps.DeleteFunc(doubts, func(_, doubt string) bool { return doubt == "" })
+	if len(doubts) == 0 {
+		return nil
+	}
+	return doubts
 }
 
 // exportProblem returns why an export must fail, or "": a sweep or its condition has selected a script by the score of

@@ -80,3 +80,50 @@ func TestExportTakesTheModelThatWasScored(t *testing.T) {
 		}
 	}
 }
+
+func TestConditionFailsOnADoubtfulMetricOfAChildRun(t *testing.T) {
+	trial := scoredRun(&weirv1.MetricSummary{Origin: savedModel}, 0.5, map[string]string{AssumedPositiveOutput: `"a"`, "recall": "1"})
+	trial.Results["recall"], trial.Outputs["recall"] = "${steps.fit.recall}", "1"
+	parent := scoredRun(nil, 0, nil)
+	for _, children := range []*weirv1.Children{{}, {Loop: true, Best: bestLowest, Score: "loss"}} {
+		children.Wanted, children.List = []string{"loss", "recall"}, []*weirv1.Child{{Number: 2}}
+		parent.Steps = []*weirv1.Step{{Name: "inner", Children: children}}
+		Report(parent.Steps[0], children.List[0], trial)
+		prefix := "steps.inner."
+		if children.Loop {
+			prefix += "best."
+		}
+		if got := conditionProblem(parent, &weirv1.Step{When: prefix + "recall > 0.9"}); !strings.Contains(got, "run 2: recall depends on") {
+			t.Errorf("%srecall: got %q", prefix, got)
+		}
+		if got := conditionProblem(parent, &weirv1.Step{When: prefix + "loss < 1"}); got != "" {
+			t.Errorf("%sloss: got %q", prefix, got)
+		}
+	}
+}
+
+func TestConditionFailsOnADoubtfulMetricOfTheParentRun(t *testing.T) {
+	for _, c := range []struct {
+		body, when string
+		fails      bool
+	}{
+		{"#inner", "steps.fit.loss < 1", true},
+		{"#inner", "steps.fit.size < 1", false},
+		{"gate.yaml", "inputs.score < 1", true},
+		{"gate.yaml", "inputs.size < 1", false},
+		{"gate.yaml", "steps.fit.loss < 1", false}, // The file has its own steps.
+	} {
+		parent := scoredRun(&weirv1.MetricSummary{Origin: otherWeights}, 0.5, nil)
+		step := &weirv1.Step{
+			Name: "inner", Config: `{"around": {"steps.fit.loss": 0.5, "steps.fit.size": 3}}`,
+			Children: &weirv1.Children{Body: c.body, With: `{"score": "${steps.fit.loss}", "size": "${steps.fit.size}"}`, List: []*weirv1.Child{{}}},
+		}
+		child, err := NewChild(parent, step, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := conditionProblem(child, &weirv1.Step{When: c.when}); strings.Contains(got, "saved other weights") != c.fails {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}

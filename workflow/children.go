@@ -80,6 +80,7 @@ func Report(step *weirv1.Step, row *weirv1.Child, run *weirv1.Run) {
 	row.State, row.Reason = run.State, ""
 	if row.Round == 0 || RunEnded(run.State) {
 		row.Outputs = nil // While a later round runs, the outputs of the previous round remain visible.
+		row.Doubts = nil
 		row.CurveBest, row.ScoreOrigin = nil, weirv1.MetricOrigin_METRIC_ORIGIN_UNSPECIFIED
 	}
 	if run.State == weirv1.RunState_RUN_STATE_SUCCEEDED {
@@ -295,9 +296,11 @@ func NewChild(parent *weirv1.Run, step *weirv1.Step, index int) (*weirv1.Run, er
 		}
 	}
 	if !strings.Contains(child.Body, "#") {
+		child.Doubts = inheritedDoubts(parent, step, child)
 		return child, bindInputs(child, step.Children.With)
 	}
 	child.Inputs = withoutLists(parent.Inputs)
+	child.Doubts = inheritedDoubts(parent, step, child)
 	child.Results = make(map[string]string)
 	for _, output := range step.Children.Wanted {
 		switch {

@@ -5,6 +5,7 @@ package rules
 // TurnStart, and the fields that refer to them. The format also corrects these defaults:
 //
 //   - A sweep ranks folds by their mean; see Child.candidate.
+//   - A condition fails on a doubtful metric, also on one from a parent or a child run; see Child.doubts and Run.doubts.
 //   - A job with planned faults can be hosted.
 //   - A job rolls back if its latest checkpoint is damaged.
 //   - A new node that cannot isolate teams is closed to user code.
