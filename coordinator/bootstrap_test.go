@@ -201,17 +201,19 @@ func TestBootstrapNewIgnoresTheArchive(t *testing.T) {
 }
 
 func TestNewClusterRefusesTheStoreOfAnother(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		store := newBucket(t)
-		withSoleCoordinator(t, t.TempDir(), guarded(t, store), func(*control.Client) {})
-		before := listingOf(t, store, "")
-		cfg := coordinator.Config{ID: "c1", Token: "another secret", Directory: t.TempDir(), Peers: peersOf("c1")}
-		stop := startConfig(t, memnet.New(), cfg, nil, guarded(t, store))
-		<-time.After(10 * time.Second)
-		if err := stop(); err == nil || !strings.Contains(err.Error(), "a cluster with another secret") || listingOf(t, store, "") != before {
-			t.Errorf("got %v, and the store has %s", err, listingOf(t, store, ""))
-		}
-	})
+	for remedy, isDevelopment := range map[string]bool{"--bootstrap=new": false, "weir dev --clean": true} {
+		synctest.Test(t, func(t *testing.T) {
+			store := newBucket(t)
+			withSoleCoordinator(t, t.TempDir(), guarded(t, store), func(*control.Client) {})
+			before := listingOf(t, store, "")
+			cfg := coordinator.Config{ID: "c1", Token: "another secret", Directory: t.TempDir(), Peers: peersOf("c1"), Development: isDevelopment}
+			stop := startConfig(t, memnet.New(), cfg, nil, guarded(t, store))
+			<-time.After(10 * time.Second)
+			if err := stop(); err == nil || !strings.Contains(err.Error(), remedy) || listingOf(t, store, "") != before {
+				t.Errorf("got %v, and the store has %s", err, listingOf(t, store, ""))
+			}
+		})
+	}
 }
 
 func TestBootstrapRestoreNeedsAnArchive(t *testing.T) {

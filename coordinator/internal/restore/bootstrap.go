@@ -38,7 +38,7 @@ const (
 type Bootstrap struct {
 	Mode, ID, Directory string
 	Peers               []consensus.Peer
-	// Development lets ModeAuto restore a cluster whose coordinators had other addresses, and create one in a used store.
+	// Development lets ModeAuto restore a cluster whose coordinators had other addresses, and selects the advice for 'weir dev'.
 	Development bool
 	Node        *consensus.Node
 	Ring        *keyring.Ring
@@ -65,7 +65,10 @@ func (b *Bootstrap) Run(ctx context.Context, storage *consensus.Storage) (create
 		return false, err
 	case !archived && b.Mode == ModeRestore:
 		return false, errors.New("--bootstrap=restore: the blob store has no log archive that the cluster secret decrypts; check --storage and WEIR_TOKEN")
-	case !archived && isUsed && !b.Development: // 'weir dev' has no --bootstrap.
+	case !archived && isUsed && b.Development: // 'weir dev' has no --bootstrap.
+		return false, errors.New("--storage: the store has the log archive of a cluster with another secret, whose files a new cluster would delete; " +
+			"start that cluster with its own --dir, or run 'weir dev --clean' with an empty directory or bucket prefix as --storage")
+	case !archived && isUsed:
 		return false, errors.New("--storage: the store has the log archive of a cluster with another secret, whose files a new cluster would delete; " +
 			"give each cluster its own store. To restore that cluster, pass its secret in WEIR_TOKEN and an empty --dir; " +
 			"if it is abandoned, add --bootstrap=new")
