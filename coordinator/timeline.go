@@ -13,7 +13,8 @@ import (
 )
 
 // RetireTimeline records in a cluster's store that one of its timelines is abandoned, and returns those that remain. The
-// timeline then holds no deletions, and a restore ignores it, unless it is written again.
+// timeline then holds no deletions, and a restore ignores it, unless it is written again. The leaders of the others apply its
+// revocations.
 func RetireTimeline(ctx context.Context, store blob.Store, timeline string) (remaining []string, err error) {
 	listing, err := logarchive.List(ctx, store)
 	if err != nil {

@@ -126,6 +126,39 @@ func TestTwoTimelinesHoldDeletions(t *testing.T) {
 	})
 }
 
+func TestRetiringATimelineKeepsItsRevocations(t *testing.T) {
+	t.Parallel()
+	for _, keepsCopy := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			kept := newRestoreCluster(t, 1)
+			revoked, removed := kept.createToken("anna"), kept.createToken("ben")
+			kept.createToken("cleo")
+			store := kept.store
+			retired := kept.startCopy("staging", kept.prepareUnseen(), store)
+			if keepsCopy {
+				kept, retired = retired, kept
+			}
+			orFatal(retired.admin.Control().RemoveToken(t.Context(), &weirv1.RemoveTokenRequest{Id: revoked.About.Id}))(t)
+			orFatal(retired.admin.Control().RemovePerson(t.Context(), &weirv1.RemovePersonRequest{Person: "ben"}))(t)
+			orFatal(kept.admin.Control().RemovePerson(t.Context(), &weirv1.RemovePersonRequest{Person: "cleo"}))(t)
+			time.Sleep(time.Minute)
+			returned := kept.createToken("cleo")
+			retired.stop("c1")
+			if !kept.acceptsToken(revoked.Token) {
+				t.Fatal("the timelines have not diverged")
+			}
+			orFatal(coordinator.RetireTimeline(t.Context(), store, kept.timelineToRetire()))(t)
+			time.Sleep(time.Minute)
+			if kept.acceptsToken(revoked.Token) || kept.acceptsToken(removed.Token) {
+				t.Errorf("keeping the copy: %t; a revocation of the retired timeline is lost", keepsCopy)
+			}
+			if !kept.acceptsToken(returned.Token) {
+				t.Errorf("keeping the copy: %t; an earlier removal has hit a new user", keepsCopy)
+			}
+		})
+	}
+}
+
 func TestCopyDoesNotJoinItsOriginal(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -157,7 +157,7 @@ func (a *Auditor) RecordRefusal(ctx context.Context, id Identity, method string,
 // secrets or tokens.
 var subjectFields = []protoreflect.Name{
 	"kind", "run", "run_id", "step", "deployment", "name", "model", "node", "team", "member",
-	"person", "schedule", "alias", "version", "action", "decision", "id", "role", "removed",
+	"person", "schedule", "alias", "version", "action", "decision", "id", "role", "removed", "keep_join_tokens",
 }
 
 // maxSubject is the length in bytes at which a field of a record is truncated. It exceeds any valid name.

@@ -1,5 +1,6 @@
 // Package reconcile compares a restored state with the blob store, which may have evidence of what happened later. It
 // reapplies revocations, chooses numbers that were never assigned, and lists what is lost. Start with Gather.
+// RevokeRetired applies the revocations of a retired timeline in the same way.
 //
 // It needs neither the cluster secret nor a log archive, so it also serves backups of releases that had no archive.
 // The evidence is not authenticated, and is therefore used only to take permissions away and to skip numbers.

@@ -16,6 +16,9 @@ const (
 	endedPrefix = root + "ended/"
 	// byAdmin takes the place of the successor in the ending of a retired timeline.
 	byAdmin Timeline = "retired"
+	// revokedOn, followed by a timeline, takes the place of the successor once that timeline has applied the revocations of a
+	// retired one.
+	revokedOn Timeline = "revoked-on-"
 	// copyTolerance is how far a copy of the store may have moved the modification times in the archive apart.
 	copyTolerance = time.Hour
 )
@@ -131,6 +134,36 @@ func (l *Listing) Retire(ctx context.Context, store blob.Store, timeline Timelin
 		return nil, fmt.Errorf("timeline %s: it is the only one from which the cluster can be restored; check --timeline", timeline)
 	}
 	return remaining, end.write(ctx, store)
+}
+
+// Retirement is a retired timeline whose revocations a running one has yet to apply.
+type Retirement struct {
+	Timeline Timeline
+	// NumRestores is how many of the store's latest restores include the one at which the two timelines diverged.
+	NumRestores int
+	receipt     ending
+}
+
+// PendingRetirements returns the retirements that a running timeline has not acknowledged.
+func (l *Listing) PendingRetirements(running Timeline) (pending []Retirement) {
+	for _, e := range l.endings {
+		receipt := ending{e.timeline, e.index, revokedOn + running}
+		isOther := e.timeline != running && e.timeline.Cluster() == running.Cluster()
+		if e.successor != byAdmin || !isOther || l.hasEnded(e.timeline, e.index, receipt.successor) {
+			continue
+		}
+		numRestores := int(l.Incarnation()) - int(min(e.timeline.Incarnation(), running.Incarnation()))
+		if e.timeline.Incarnation() == running.Incarnation() { // Two restores without access to the store have chosen the same number.
+			numRestores += 2
+		}
+		pending = append(pending, Retirement{e.timeline, numRestores, receipt})
+	}
+	return pending
+}
+
+// Acknowledge records that the running timeline has applied the revocations.
+func (r Retirement) Acknowledge(ctx context.Context, store blob.Store) error {
+	return r.receipt.write(ctx, store)
 }
 
 // RetiredAfter returns the retired timelines that were written later than the given one, sorted. One of them may have been

@@ -17,8 +17,9 @@ func newStoreRetireCommand() *cobra.Command {
 		Short: "Abandon one of two timelines that have written to a blob store",
 		Long: `If a restored cluster and its original have both written to the store, neither deletes any
 files, and 'weir doctor' names their timelines. Stop the coordinators of one, and retire its
-timeline. The other then collects garbage again, including the files that only the retired
-timeline refers to. If the retired timeline is written again, the alarm returns.
+timeline. The other then applies its revocations, such as removed tokens and users, and collects
+garbage again, including the files that only the retired timeline refers to. If the retired
+timeline is written again, the alarm returns.
 
 The command writes to the store directly. Run it as the coordinators' user, or with the
 bucket's credentials in the environment.`,
@@ -46,8 +47,8 @@ func retireTimeline(cmd *cobra.Command, url, timeline string) error {
 	if err != nil {
 		return err
 	}
-	_, err = fmt.Fprintf(cmd.OutOrStdout(), "retired timeline %s; remaining: %s\nThe leader updates its alarm within 30 seconds.\n"+
-		"Warning: revocations on the retired timeline do not apply to the others. Repeat every removal of a token, user, role or node.\n",
+	_, err = fmt.Fprintf(cmd.OutOrStdout(), "retired timeline %s; remaining: %s\n"+
+		"Within 30 seconds, the leader updates its alarm and starts to apply the revocations of the retired timeline.\n",
 		timeline, strings.Join(remaining, ", "))
 	return err
 }
