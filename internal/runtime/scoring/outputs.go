@@ -120,13 +120,15 @@ func predictionNames(info Info) []string {
 // sample holds a model's predictions for some records of a table.
 type sample struct {
 	drift.Scored
-	// values is as in Predictions, and labels has the label of each record.
-	values []float64
-	labels []string
+	// values and classes are as in Predictions, and labels has the label of each record.
+	values  []float64
+	classes []int32
+	labels  []string
 }
 
 func (s *sample) add(p Predictions, width int) {
 	s.values = append(s.values, p.Values...)
+	s.classes = append(s.classes, p.Classes...)
 	if s.Predictions == nil {
 		s.Predictions = make([][]float32, width)
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 
 	"github.com/weir-ml/weir/dataloader"
@@ -50,7 +51,46 @@ func UseReference(ctx context.Context, found *imported.Found, source dataloader.
 			return fmt.Errorf("the model is worse than chance on this table: its auc for the class %.40q is %.2f; %s", name, auc, ClassOrderAdvice(m))
 		}
 	}
-	return nil
+	return checkSingleClass(m.Info(), s, labels)
+}
+
+// minOtherRecords is how many records of other classes show that a model must not predict only one.
+const minOtherRecords = 10
+
+// checkSingleClass fails if a model predicts one class for every record, and the labels refute that. A correct model of a
+// rare event, such as a click, may never reach the probability 0.5. But then it predicts the majority, and its probabilities
+// vary and account for the rare records.
+func checkSingleClass(info Info, s *sample, labels []int) error {
+	hasChosenThreshold := info.Decision != nil
+	if len(s.classes) == 0 || slices.Min(s.classes) != slices.Max(s.classes) || hasChosenThreshold {
+		return nil
+	}
+	class := int(s.classes[0])
+	var numOwn, numOthers int
+	var expectedOthers float64
+	isConstant := true
+	for record, label := range labels {
+		if label < 0 {
+			continue
+		}
+		p := s.values[record*info.Width()+class]
+		expectedOthers += 1 - p
+		isConstant = isConstant && p == s.values[class]
+		if label == class {
+			numOwn++
+		} else {
+			numOthers++
+		}
+	}
+	excess := float64(numOthers) - expectedOthers
+	isUnexpected := excess > max(expectedOthers, minDeviations*math.Sqrt(max(expectedOthers, 1)))
+	isRareEvent := numOthers < numOwn && !isConstant && !isUnexpected
+	if numOwn == 0 || numOthers < minOtherRecords || isRareEvent {
+		return nil
+	}
+	return fmt.Errorf("the model predicts the class %.40q for all %d scored records of this table, although %d have another label; "+
+		"check that 'columns' has the order of training, and that the model includes its preprocessing, such as a scaler",
+		info.Classes[class], len(labels), numOthers)
 }
 
 // IsInverted reports whether an AUC on the given numbers of records is too far below 0.5 for a model that merely has no skill.

@@ -3,6 +3,7 @@ package scoring
 import (
 	"bytes"
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -73,6 +74,44 @@ func TestReferenceTableIsScored(t *testing.T) {
 		}
 		if !strings.Contains(got, c.want) || (c.want == "" && got != "") {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestModelThatPredictsOneClassIsRefused(t *testing.T) {
+	records := "age,city,store,left\n" + strings.Repeat("1,Rome,10,no\n1,Rome,10,yes\n1,Rome,10,no\n", 100)
+	table := must(dataloader.NewSource([]dataloader.File{{Path: writeFile(t, "a.csv", records)}}, nil, nil))
+	found := inspect(t, lightGBM(t), imported.Names{Label: "left", Classes: []string{"no", "yes"}})
+	if err := UseReference(t.Context(), found, table, source.Open); !strings.Contains(fmt.Sprint(err), `"no" for all 300 scored records`) {
+		t.Errorf("got %v, want a refusal", err)
+	}
+}
+
+func TestModelOfARareEventMayPredictOneClass(t *testing.T) {
+	for name, c := range map[string]struct {
+		numPositives int     // of 1,000 records
+		probability  float64 // of the positive class, on average
+		isRefused    bool
+	}{
+		"calibrated":         {30, 0.03, false},
+		"weak":               {400, 0.35, false},
+		"too few to tell":    {5, 1e-6, false},
+		"sampled negatives":  {20, 0.2, false},
+		"saturated":          {300, 1e-6, true},
+		"balanced":           {500, 0.3, true},
+		"always the rare":    {30, 0.8, true},
+		"one label is given": {1000, 0.03, false},
+	} {
+		s, labels := new(sample), make([]int, 1000)
+		for record := range labels {
+			p := c.probability * (0.9 + 0.2*float64(record%2))
+			s.add(Predictions{Values: []float64{1 - p, p}, Classes: []int32{int32(math.Round(p))}}, 2)
+			if record < c.numPositives {
+				labels[record] = 1
+			}
+		}
+		if err := checkSingleClass(Info{Classes: []string{"no", "yes"}}, s, labels); (err != nil) != c.isRefused {
+			t.Errorf("%s: got %v", name, err)
 		}
 	}
 }
