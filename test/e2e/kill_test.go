@@ -156,7 +156,7 @@ func (c *cluster) awaitEnd(t *testing.T, record *runRecord) {
 	t.Helper()
 	number := strconv.FormatUint(record.Number, 10)
 	for {
-		if r := c.weir(t, "run", "watch", number); r.code == 0 {
+		if r := c.weir(t, "run", "watch", number); r.isSuccess() {
 			break
 		} else if r.code != 4 {
 			t.Fatalf("weir run watch: %+v", r)

@@ -23,7 +23,7 @@ func (c *cluster) watchAudited(t *testing.T, command string) *weirv1.Run {
 	r := c.weir(t, strings.Fields(command+" --watch")...)
 	run := new(weirv1.Run)
 	shown := c.outputOrFail(t, "run", "show", "-o", "json")
-	if err := apijson.Read([]byte(shown), run); err != nil || r.code != 0 {
+	if err := apijson.Read([]byte(shown), run); err != nil || !r.isSuccess() {
 		t.Fatalf("weir %s: %v\n%s%s", command, err, r.stderr, c.weir(t, "run", "show").stdout)
 	}
 	return run

@@ -198,3 +198,12 @@ func TestShrink(t *testing.T) {
 		t.Errorf("%d of 8 injections remain, want all when no subset fails", len(minimal))
 	}
 }
+
+func TestListedFaultMustFire(t *testing.T) {
+	listed, random := []Fault{{Index: 0}, {Index: 1}}, Fault{Index: 2}
+	var result Result
+	result.AddFired([]Fault{listed[0], listed[1], random}, []Fault{listed[1], random})
+	if got := result.Unfired(&Plan{Faults: listed}); len(got) != 1 || got[0] != listed[1].String() {
+		t.Errorf("the unfired faults are %q", got)
+	}
+}

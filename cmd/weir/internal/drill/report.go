@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -35,8 +36,29 @@ type Result struct {
 	Observed []Observation
 	Verdicts []Verdict
 	Skipped  []string
+	// Fired has the planned faults that have occurred.
+	Fired []Fault
 	// CleanOutputs has the outputs of a command without faults, as JSON.
 	CleanOutputs map[string]string
+}
+
+// AddFired records the planned faults of a job, apart from the missed ones.
+func (r *Result) AddFired(planned, missed []Fault) {
+	for _, f := range planned {
+		if !slices.Contains(missed, f) {
+			r.Fired = append(r.Fired, f)
+		}
+	}
+}
+
+// Unfired describes the faults that a plan lists, and that have not occurred. Random faults may miss.
+func (r *Result) Unfired(plan *Plan) (unfired []string) {
+	for _, f := range plan.Faults {
+		if !slices.Contains(r.Fired, f) {
+			unfired = append(unfired, f.String())
+		}
+	}
+	return unfired
 }
 
 // Add judges an observation and records it with its verdict.

@@ -356,8 +356,12 @@ func (c *call) formatOfRuns(ctx context.Context) uint32 {
 	return 0
 }
 
-// checkFaultTarget refuses a fault whose process a step will not have.
+// checkFaultTarget refuses a fault whose process or training step a step will not have.
 func checkFaultTarget(step *weirv1.Step, f *weirv1.Fault) error {
+	if step.Children == nil && !proc.IsTraining(step) && f.Role != weirv1.Role_ROLE_COMMAND && f.Point == "" {
+		return fmt.Errorf("fault: step %s is no training job, so the fault could never fire; name a training step, or the command of a reproducible script",
+			step.Name)
+	}
 	isTarget := func(g *weirv1.TaskGroup) bool { return g.Role == f.Role && f.Index < max(g.Count, g.Most) }
 	if step.Children != nil || slices.ContainsFunc(step.Groups, isTarget) {
 		return nil

@@ -149,6 +149,10 @@ func (opts *drillRunOptions) run(cmd *cobra.Command, args []string) error {
 	if len(violations) == 0 && result.Report().Faults == 0 {
 		return exitcode.Usagef("%s: none of the faults occurred, so nothing was tested", opts.config.File)
 	}
+	if unfired := result.Unfired(plan); len(violations) == 0 && len(unfired) > 0 {
+		return exitcode.Usagef("%s: these faults never fired, so they were not tested: %s; the report gives the reasons; change or remove them",
+			opts.config.File, strings.Join(unfired, ", "))
+	}
 	if len(violations) == 0 {
 		return nil
 	}

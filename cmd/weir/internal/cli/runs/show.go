@@ -341,7 +341,7 @@ func watchToEnd(ctx context.Context, cmd *cobra.Command, client weirv1.ControlCl
 	if err := PrintExplanation(ctx, client, out, last); err != nil {
 		return err
 	}
-	return runExit(last)
+	return cmp.Or(runExit(last), checkFaultsFired(ctx, client, last))
 }
 
 // printChildren lists the child runs of each loop in iteration order, and marks the best one.

@@ -88,8 +88,9 @@ have permission to submit to that team.
 train/ps/0@200 kills parameter server 0 of the workflow step "train" when it completes
 training step 200. You can also name an injection point, as in train/ps/0@held:200;
 'weir drill points' lists them. The number counts completed steps, so computed:200 is within
-step 201. train/command/1@200 kills process 1 of a reproducible script after step 200; several
-such faults hit consecutive starts. To inject many faults, use 'weir drill run'.`,
+step 201. train/command/1@200 kills process 1 of a reproducible script after step 200. Several
+faults for one process or script hit its consecutive starts. If a fault never fires, --watch
+exits with 1, and the run keeps its outputs. To inject many faults, use 'weir drill run'.`,
 		Example: `  weir submit workflow.yaml --watch
   weir submit train.py -p epochs=20
   weir submit train.py --reproducible --processes 4 --watch -- --epochs 20
@@ -171,7 +172,7 @@ func (opts *submitOptions) run(cmd *cobra.Command, args []string) error {
 			return exitcode.Usagef("--priority: %v", err)
 		}
 	}
-	starts := make(map[string]uint32) // of each command that has faults
+	starts := make(map[string]uint32) // of each command, and of each other process, that has faults
 	for _, text := range opts.faults {
 		f, err := parseFault(text)
 		if err != nil {
@@ -180,6 +181,12 @@ func (opts *submitOptions) run(cmd *cobra.Command, args []string) error {
 		if f.Role == weirv1.Role_ROLE_COMMAND { // A kill ends the start of the whole gang.
 			starts[f.Step]++
 			f.Process, f.Point = starts[f.Step], cmp.Or(f.Point, string(fault.Running))
+		} else {
+			slot := fmt.Sprint(f.Step, "/", f.Role, "/", f.Index)
+			starts[slot]++
+			if starts[slot] > 1 { // The first process does not survive the first kill.
+				f.Process = starts[slot]
+			}
 		}
 		request.Faults = append(request.Faults, f)
 	}
@@ -207,7 +214,7 @@ func (opts *submitOptions) run(cmd *cobra.Command, args []string) error {
 				return err
 			}
 			fetchLargeOutputs(ctx, control, run, cmd.ErrOrStderr())
-			return errors.Join(opts.format.Write(out, run, nil), runExit(run))
+			return errors.Join(opts.format.Write(out, run, nil), runExit(run), checkFaultsFired(ctx, control, run))
 		}
 		if err := printSubmitted(out, run, true); err != nil {
 			return err

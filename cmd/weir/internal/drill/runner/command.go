@@ -63,6 +63,11 @@ func (r *runner) drillCommand(ctx context.Context) (*drill.Result, error) {
 				return result, err
 			}
 			missed := job.missed(faults)
+			for _, f := range faults {
+				if !slices.Contains(missed, f) {
+					result.Fired = append(result.Fired, f.Fault)
+				}
+			}
 			if len(missed) == len(faults) { // The later faults may have been blocked by the first.
 				result.Skipped = append(result.Skipped, faults[0].String()+": the command finished first")
 				missed = missed[1:]

@@ -190,6 +190,7 @@ func (r *runner) injectAll(ctx context.Context, result *drill.Result, injections
 			}
 			var missed []drill.Fault
 			missed, hits = injection.Match(hits)
+			result.AddFired(injection.Faults, missed)
 			if len(missed) > 0 && !retried[name] { // The job may have finished first, so retry once.
 				retried[name] = true
 				return false
