@@ -238,5 +238,9 @@ func (o *output) store(ctx context.Context, objects cas.Store, name string) (cas
 	for target, from := range o.plan.added {
 		o.entries[target] = o.uploaded[from]
 	}
+	for table, part := range o.plan.firstParts() {
+		o.entries[part] = o.entries[table]
+		delete(o.entries, table)
+	}
 	return cas.PutEntries(ctx, objects, name, o.entries)
 }

@@ -8,8 +8,10 @@ import (
 	"cmp"
 	"fmt"
 	"iter"
+	"maps"
 	"path"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/weir-ml/weir/internal/blob/cas"
@@ -57,6 +59,12 @@ func partName(name string, rank int) string {
 	return fmt.Sprintf("%s.rank-%d%s", strings.TrimSuffix(name, extension), rank, extension)
 }
 
+// partsPattern returns the glob that matches all parts of a table.
+func partsPattern(name string) string {
+	extension := tableExtension.FindString(name)
+	return strings.TrimSuffix(name, extension) + ".rank-*" + extension
+}
+
 func isRandomState(name string) bool { return randomStateName.MatchString(path.Base(name)) }
 
 // Report has one rank's parts by output name. Agents of different releases exchange it as JSON.
@@ -94,14 +102,16 @@ type plan struct {
 	added   map[string]origin // by path in the output
 	// dropped are the files that the output lacks, except orphans: shards in a directory that rank 0 lacks.
 	dropped, orphans []origin
-	// renamed are the files that Merge has stored under another path, and firstRenamed is the first such path.
+	// renamed are the files that Merge has stored below rank-N, and firstRenamed is the first such path.
 	renamed      []origin
 	firstRenamed string
+	// isSplit has the paths of the tables for which several ranks have written different parts.
+	isSplit map[string]bool
 }
 
 // newPlan starts with the output of rank 0. It takes ownership of isDir.
 func newPlan(policy Policy, isDir map[string]bool, written []File) *plan {
-	p := &plan{policy: policy, isDir: isDir, digests: make(map[string]string), added: make(map[string]origin)}
+	p := &plan{policy: policy, isDir: isDir, digests: make(map[string]string), added: make(map[string]origin), isSplit: make(map[string]bool)}
 	for _, file := range written {
 		p.digests[file.Name] = file.Digest
 	}
@@ -128,6 +138,7 @@ func (p *plan) add(rank int, file File, isUploaded bool) {
 		p.place(file.Name, from, file.Digest)
 	case p.policy == Merge && part != "" && p.isFree(part):
 		p.place(part, from, file.Digest)
+		p.isSplit[file.Name] = true
 	case p.policy.keepsAll() && p.isFree(aside):
 		p.place(aside, from, file.Digest)
 	default:
@@ -149,7 +160,7 @@ func (p *plan) isFree(name string) bool {
 }
 
 func (p *plan) place(name string, from origin, digest string) {
-	if p.policy == Merge && name != from.name {
+	if p.policy == Merge && name != from.name && name != partName(from.name, from.rank) {
 		p.renamed = append(p.renamed, from)
 		p.firstRenamed = cmp.Or(p.firstRenamed, name)
 	}
@@ -159,6 +170,19 @@ func (p *plan) place(name string, from origin, digest string) {
 	for dir := range parents(name) {
 		p.isDir[dir] = true
 	}
+}
+
+// firstParts returns the new path of the first part of each split table. Under the table's own path, a later step would take
+// that part for the whole table. Call it after all ranks have been added.
+func (p *plan) firstParts() map[string]string {
+	paths := make(map[string]string)
+	for name := range p.isSplit {
+		_, isWritten := p.digests[name]
+		if part := partName(name, p.added[name].rank); isWritten && p.isFree(part) {
+			paths[name] = part
+		}
+	}
+	return paths
 }
 
 // parents yields the directories above a path, up to the root.
@@ -178,6 +202,11 @@ func (p *plan) warnings(output string, first Part) (warnings []string) {
 		return nil
 	}
 	const keep = "set 'rank_files: keep' to keep such files, or 'rank_files: drop' to drop them silently"
+	if tables := slices.Sorted(maps.Keys(p.firstParts())); len(tables) > 0 {
+		warnings = append(warnings, fmt.Sprintf("output %s has no file %s, because the ranks have written different parts of it; read all of %s, "+
+			"or set 'rank_files: drop' to keep only the file of rank 0",
+			output, humanize.Truncate(tables[0], maxNameBytes), humanize.Truncate(partsPattern(tables[0]), maxNameBytes)))
+	}
 	if len(p.renamed) > 0 { // Only the script's author knows whether they are parts or copies.
 		warnings = append(warnings, fmt.Sprintf("output %s has %s under another path, such as %s, because rank 0 has other content or no such checkpoint; "+
 			"give each rank's file its own name, or set 'rank_files: drop' if they are only copies",

@@ -101,9 +101,13 @@ func TestFilesOfAllRanksAreMergedOrReported(t *testing.T) {
 			want: contents{"part-0.csv": "0", "part-1.csv": "1", "day=2/part-2.csv": "2"},
 		},
 		"parts of one name": {
-			output: ".", ranks: rows, want: contents{"rows.csv": "0", "rows.rank-1.csv": "1", "logs/2.txt": "2"}, warning: "such as rows.rank-1.csv",
+			output: ".", ranks: rows, want: contents{"rows.rank-0.csv": "0", "rows.rank-1.csv": "1", "logs/2.txt": "2"}, warning: "read all of rows.rank-*.csv",
 		},
-		"a single table":              {output: "rows.csv", ranks: rows, want: contents{"rows.csv": "0", "rows.rank-1.csv": "1"}, warning: "such as rows.rank-1.csv"},
+		"parts without one of rank 0": {
+			output: ".", ranks: [3]contents{1: {"rows.csv": "1"}, 2: {"rows.csv": "2"}},
+			want: contents{"rows.rank-1.csv": "1", "rows.rank-2.csv": "2"}, warning: "has no file rows.csv",
+		},
+		"a single table":              {output: "rows.csv", ranks: rows, want: contents{"rows.rank-0.csv": "0", "rows.rank-1.csv": "1"}, warning: "no file"},
 		"copies of a single table":    {output: "a.csv", ranks: [3]contents{{"a.csv": "0"}, {"a.csv": "0"}}, want: contents{"a.csv": "0"}},
 		"a single model stays a file": {output: "a.pt", ranks: models, want: contents{"a.pt": "0"}, warning: "output model_ranks has a.pt of rank 1"},
 		"the other models are kept": {
