@@ -205,7 +205,7 @@ func (r *runner) run(ctx context.Context, spec *weirv1.TaskSpec, onStatus func(*
 	status := &weirv1.TaskStatus{TaskId: id, State: weirv1.TaskState_TASK_STATE_LOST, Pid: uint32(proc.PID()), Exit: exit, Software: software}
 	status.LostLogLines = shipper.LostLines()
 	status.Metrics, status.MetricSummaries = scores.values, scores.summaries
-	if explainExit(status, spec, context.Cause(ctx), interrupted, stderr.LastLine) {
+	if explainExit(status, spec, context.Cause(ctx), interrupted, stderr.LastLine) && imports.confirmData(exit) {
 		r.collectOutputs(ctx, launch.Spec, w, status, taskSecrets.Text)
 		taskSecrets.Outputs(status.Outputs)
 	}

@@ -31,6 +31,8 @@ type importWatch struct {
 	library string // the directory of the Python package; empty for a worker, which configures its own programs
 	redact  func(string) string
 	numRead int
+	// searches depends on the same sitecustomize module.
+	searches *searchWatch
 
 	mu       sync.Mutex // guards the following fields, and orders the calls of onStatus
 	onStatus func(*weirv1.TaskStatus)
@@ -66,6 +68,9 @@ func (r *runner) prepareImportWatch(spec *weirv1.TaskSpec, w *workdir.Dir, redac
 	if i.report, err = os.OpenFile(filepath.Join(w.Path, "working-copies"), os.O_RDONLY|os.O_CREATE|os.O_EXCL, 0o600); err != nil {
 		return nil, fmt.Errorf("create the file for the task's imports: %w", err)
 	}
+	if i.searches, err = prepareSearchWatch(spec, w); err != nil {
+		return i, err
+	}
 	return i, w.User.Chown(i.report.Name())
 }
 
@@ -75,6 +80,7 @@ func (i *importWatch) addTo(launch *process.Launch) {
 		return
 	}
 	launch.Environment = append(launch.Environment, workingcopy.ReportVariable+"="+i.report.Name())
+	i.searches.addTo(launch)
 	if i.library != "" {
 		launch.Environment = withUploadedImports(launch.Environment, i.library, launch.Spec.GetDirectory())
 	}
@@ -135,8 +141,21 @@ func (i *importWatch) read() {
 	i.send()
 }
 
+// confirmData reports whether a command that has succeeded had the data that it searched for. Otherwise it makes exit a failure.
+func (i *importWatch) confirmData(exit *weirv1.Exit) bool {
+	if i == nil {
+		return true
+	}
+	err := i.searches.check()
+	if err != nil {
+		exit.Message, exit.Permanent = err.Error(), true
+	}
+	return err == nil
+}
+
 func (i *importWatch) close() {
 	if i != nil {
+		i.searches.close()
 		_ = i.report.Close() // It was only read.
 	}
 }

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -32,6 +33,32 @@ func TestOutputsKeepTheFilesOfAllRanks(t *testing.T) {
 	if content, err := os.ReadFile(filepath.Join(l.dir, "models", "rank-2", "model.pt")); string(content) != "2\n" {
 		t.Errorf("the model of rank 2 is %q: %v", content, err)
 	}
+}
+
+// The command reports its glob as Python would.
+const searchSpec = `apiVersion: weir/v1
+kind: Workflow
+name: search
+inputs: {then: {type: string, default: "true"}}
+steps:
+  read:
+    each: [1]
+    operator: command
+    with: {command: [sh, -c, 'echo "data/*.csv" >> "$WEIR_SEARCHES"; ${inputs.then}']}
+`
+
+func TestSearchForIgnoredDataFailsTheStep(t *testing.T) {
+	t.Parallel()
+	l := lateData{pooledCluster(t), t, t.TempDir()}
+	if output, err := exec.Command("git", "init", l.dir).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, output)
+	}
+	l.file(".gitignore", "data/\n")
+	l.file("data/1.csv", "n\n1\n")
+	l.file("download.sh", "mkdir data; touch data/1.csv\n")
+	spec := l.file("search.yaml", searchSpec)
+	l.mustExit(t, false, "submit --watch "+spec, "found no files for data/*.csv: data was not uploaded, because Git ignores it")
+	l.mustSucceed(t, spec, "-p", "then=sh download.sh")
 }
 
 func TestPythonScriptRunsWithoutCredentialsAndKeepsItsFiles(t *testing.T) {

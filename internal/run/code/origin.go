@@ -1,5 +1,5 @@
 // Package code describes the uploaded code of runs: its Git commit, the files that the upload left out, and the files
-// in which runs differ. It opens no file and no store. Start with Commit, ExplainMissing and Compare.
+// in which runs differ. It opens no store. Start with Commit, ExplainMissing, CheckSearches and Compare.
 package code
 
 import (

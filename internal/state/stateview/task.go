@@ -9,7 +9,9 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/fault"
+	"github.com/weir-ml/weir/internal/run/code"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/access"
@@ -50,6 +52,9 @@ func TaskOf(m *state.Machine, taskID string) (Task, error) {
 	}
 	task := updatesOf(m, o)
 	task.Spec, task.Node = specOf(o), o.Task.Node
+	if folder := task.Spec.Folder; folder != nil {
+		folder.Ignored = ignoredPaths(m, o)
+	}
 	task.Spec.RequiresHealthyNode = m.RequiresHealth(o.Task.Node)
 	if o.Step != nil {
 		task.Spec.Gang, task.Spec.Job = gangPosition(m, o.Run, o.Step, o.ID), jobInfo(o)
@@ -273,6 +278,17 @@ func workDirOf(run *weirv1.Run, code string) *weirv1.TaskFolder {
 		return new(weirv1.TaskFolder)
 	}
 	return &weirv1.TaskFolder{Code: proto.CloneOf(run.Code[i].Content)}
+}
+
+// ignoredPaths returns TaskFolder.ignored. Only a top-level run lists what its upload has left out.
+func ignoredPaths(m *state.Machine, o proc.Ref) []string {
+	setting, _ := workflow.CodeOf(o.Step)
+	for _, folder := range m.RootRun(o.Run).GetCode() {
+		if folder.Name == workflow.CodeFolder(o.Run.Body, setting) && edition.Edition(o.Run.Edition).Has(edition.RefusedOmissions) {
+			return code.IgnoredPaths(folder.Origin)
+		}
+	}
+	return nil
 }
 
 // inputPaths returns, sorted, the inputs of a run that may be absolute paths of the submitter's files.

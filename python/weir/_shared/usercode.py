@@ -12,7 +12,9 @@ from collections.abc import Mapping
 from pathlib import Path
 
 # These are libraries even if they are imported from a checkout.
-_LIBRARIES = frozenset({"accelerate", "lightning", "pytorch_lightning", "sitecustomize", "torch", "transformers", "weir", "weir_editable"})
+_LIBRARIES = frozenset(
+    {"accelerate", "lightning", "pytorch_lightning", "sitecustomize", "torch", "transformers", "weir", "weir_editable", "weir_searches"}
+)
 _STANDARD_LIBRARY = f"{Path(os.__file__).parent}/"
 
 

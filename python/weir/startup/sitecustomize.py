@@ -1,4 +1,4 @@
-"""Makes a command import its uploaded code, lets an agent read its stacks, and makes a script reproducible.
+"""Makes a command import its uploaded code, lets an agent read its stacks and its globs, and makes a script reproducible.
 
 The agent puts this directory first on PYTHONPATH.
 Every interpreter that the command starts runs this file, so it imports little and also works on old versions of Python.
@@ -25,6 +25,11 @@ def _import_from_upload() -> None:
         __import__("weir_editable").install(os.environ["WEIR_CODE"])  # It is stored next to this file.
 
 
+def _report_searches() -> None:
+    if os.environ.get("WEIR_SEARCHES") and os.environ.get("WEIR_CODE") and sys.version_info >= (3, 8):
+        __import__("weir_searches").install(os.environ["WEIR_CODE"], os.environ["WEIR_SEARCHES"])  # It is stored next to this file.
+
+
 def _make_reproducible() -> None:
     if os.environ.get("WEIR_JOURNAL") and sys.version_info >= (3, 10):
         from weir.reproducible import startup
@@ -47,5 +52,6 @@ def _import_shadowed_module() -> None:
 
 _dump_stacks_on_signal()
 _import_from_upload()
+_report_searches()
 _import_shadowed_module()
 _make_reproducible()
