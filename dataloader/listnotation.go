@@ -1,7 +1,9 @@
 package dataloader
 
 import (
+	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -11,33 +13,67 @@ import (
 	"github.com/weir-ml/weir/model"
 )
 
-// readsLists reports whether the split must find out if the separators of its lists occur.
-func (s *splitter) readsLists() bool {
-	return slices.ContainsFunc(s.categories, func(c model.Category) bool { return slices.ContainsFunc(c.Terms, model.Term.ReadsNotations) })
-}
-
-// checkSeparators rejects a column whose lists have another separator than its term, so that each would be one value.
-func (s *splitter) checkSeparators() error {
-	for _, c := range s.categories {
-		for _, t := range c.Terms {
-			traits := s.traits[t.Column]
-			if !t.ReadsNotations() || traits == nil {
-				continue
+// checkLists rejects a file whose first records have lists with another separator than p.Lists states, so that each would be one
+// value. It leaves all other problems to the reader.
+func (p Preparation) checkLists(ctx context.Context, r tabular.Reader) error {
+	l := r.Columns()
+	columns := slices.DeleteFunc(slices.Sorted(maps.Keys(p.Lists)), func(name string) bool {
+		return p.Lists[name] == "" || (!l.OpenEnded && !slices.Contains(l.Header, name))
+	})
+	samples, isSplit := make([]listtext.Sample, len(columns)), make([]bool, len(columns))
+	_ = visitStrings(ctx, r, nil, columns, func(fields []string, number int64, at *fieldLocator) error { // An error only ends the sample.
+		for i, field := range fields {
+			field = strings.TrimSpace(field)
+			_, isLiteral := listtext.Literal(field, listtext.Bar)
+			hasSeparator := strings.Contains(field, listtext.Bar) || strings.Contains(field, p.Lists[columns[i]])
+			isSplit[i] = isSplit[i] || isLiteral || hasSeparator || l.Shapes[at.columns[i]] == tabular.List
+			if field != "" && (listtext.SeparatorIn(field) == "" || !model.IsQuantity(field)) { // A time may contain spaces and commas.
+				samples[i].Add(field)
 			}
-			if example := nestedExample(traits.Lists.Unsplit); example != "" {
-				return fmt.Errorf("column %s: values such as %s are nested lists or objects, which each() cannot read; "+
-					"write flat lists, or list the column under 'ignore'", t.Column, tabular.Excerpt(example))
-			}
-			separator, example := traits.Lists.Unsplit.ListSeparator()
-			if separator == "" {
-				continue
-			}
-			return fmt.Errorf("column %s: its separator %q never occurs, and values such as %s are separated by %s; "+
-				"write '%s' in 'categories', or '%[1]s' if each field is one value",
-				t.Column, t.Separator, tabular.Excerpt(example), listtext.Name(separator), model.Term{Column: t.Column, Separator: separator})
+		}
+		if number == sampleRecords || !slices.Contains(isSplit, false) {
+			return errEnough
+		}
+		return nil
+	})
+	for i, column := range columns {
+		if err := checkSeparator(column, p.Lists[column], samples[i]); err != nil && !isSplit[i] {
+			return fmt.Errorf("%s: column %s: %w", l.Name, column, err)
 		}
 	}
 	return nil
+}
+
+// checkSeparator judges a sample of values that lack the stated separator.
+func checkSeparator(column, stated string, sample listtext.Sample) error {
+	if example := nestedExample(sample); example != "" {
+		return fmt.Errorf("values such as %s are nested lists or objects, which each() cannot read; "+
+			"write flat lists, or list the column under 'ignore'", tabular.Excerpt(example))
+	}
+	separator, example := sample.ListSeparator()
+	if separator == "" {
+		return nil
+	}
+	return fmt.Errorf("its separator %q never occurs, and values such as %s are separated by %s; "+
+		"write '%s' in the 'categories' of the split, or '%s' if each field is one value; for a trained model, write the lists as [a, b]",
+		stated, tabular.Excerpt(example), listtext.Name(separator), model.Term{Column: column, Separator: separator}, column)
+}
+
+// checkListsOf is checkLists for a file that has its options.
+func (p Preparation) checkListsOf(ctx context.Context, open Opener, f File, rules tabular.Rules) error {
+	if len(p.Lists) == 0 {
+		return nil
+	}
+	in, err := openInput(ctx, open, f, rules)
+	if err != nil {
+		return err
+	}
+	defer in.close()
+	r, _ := in.newReader() // The full pass reports the error.
+	if r == nil {
+		return nil
+	}
+	return p.checkLists(ctx, r)
 }
 
 // nestedExample returns a value that starts a nested list or an object, or "".
@@ -104,14 +140,7 @@ func (p *listProfiler) notation(values int) (separator string, isList bool) {
 }
 
 // ListColumns returns Preparation.Lists for the categories of a split or a model.
-func ListColumns(e edition.Edition, definitions []string) (columns []string) {
+func ListColumns(e edition.Edition, definitions []string) map[string]string {
 	categories, _ := model.Schema{Edition: e}.ParseCategories(definitions) // The reader reports the error.
-	for _, c := range categories {
-		for _, t := range c.Terms {
-			if t.ReadsNotations() {
-				columns = append(columns, t.Column)
-			}
-		}
-	}
-	return columns
+	return model.ListSeparators(categories)
 }

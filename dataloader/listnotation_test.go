@@ -67,23 +67,31 @@ func TestEarlierEditionsKeepBrackets(t *testing.T) {
 	}
 }
 
-func TestSplitRefusesAbsentSeparator(t *testing.T) {
+func TestAFileWithAnotherSeparatorIsRefused(t *testing.T) {
+	split := func(category string, files ...File) error {
+		d := Description{Label: "y", Categories: []string{category}}
+		_, err := splitPrepared(t, Preparation{Lists: ListColumns(edition.Newest, d.Categories)}, d, files...)
+		return err
+	}
 	for _, c := range []struct{ separator, category, want string }{
 		{" ", "each(h)", `separated by spaces; write 'each(h, " ")'`},
 		{",", "each(h)", `separated by commas; write 'each(h, ",")'`},
-		{"^", `hash(each(h, ";"), 9)`, `column h: its separator ";" never occurs`},
-		{";", "sum(each(h), w)", `if semicolons separate the values, write each(COLUMN, ";")`},
+		{"^", `hash(each(h, ";"), 9)`, `a.csv: column h: its separator ";" never occurs`},
+		{";", "sum(each(h), w)", "separated by semicolons"},
 	} {
-		d := historySplit(t, listNotation{separator: c.separator}, c.category)
-		d.MissingValues = []string{"?"}
-		if _, err := Divide(t.Context(), openFile, d); err == nil || !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%s: got %v, want %s", c.category, err, c.want)
+		file := histories(t, listNotation{separator: c.separator})
+		_, byName := readByName(t, Preparation{Inputs: []string{"h"}, Lists: ListColumns(edition.Newest, []string{c.category})}, file.Path)
+		for _, err := range []error{split(c.category, histories(t, listNotation{"[", ", ", "]"}), file), byName} {
+			if !strings.Contains(fmt.Sprint(err), c.want) {
+				t.Errorf("%s: got %v, want %s", c.category, err, c.want)
+			}
 		}
 	}
 	for _, c := range []struct{ name, line, want string }{
 		{"a.csv", "Science Fiction,%d\n", ""},
 		{"a.csv", "2024-03-01 10:00:00,%d\n", ""},
 		{"a.jsonl", `{"h":["3 17"],"y":%d}` + "\n", ""},
+		{"a.jsonl", `{"h":"3 17","y":%d}` + "\n", "separated by spaces"},
 		{"a.csv", `"[[1, 2], [3, 4]]",%d` + "\n", "are nested lists"},
 		{"a.csv", "[  1   2   3 ... 997 998 999],%d\n", "NumPy has abbreviated"},
 	} {
@@ -91,8 +99,7 @@ func TestSplitRefusesAbsentSeparator(t *testing.T) {
 		for i := range 40 {
 			text += fmt.Sprintf(c.line, i%2)
 		}
-		d := Description{Edition: edition.Newest, Files: []File{writeFile(t, c.name, text)}, Label: "y", Categories: []string{"each(h)"}, Holdout: 0.3}
-		if _, err := Divide(t.Context(), openFile, d); (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
+		if err := split("each(h)", writeFile(t, c.name, text)); (err == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("%s: got %v, want %q", c.line, err, c.want)
 		}
 	}

@@ -125,10 +125,10 @@ func (s *splitter) isConstant(f model.Feature, m moments) bool {
 	return s.Edition.Has(edition.DeferredScales) && s.Normalize != "none" && m.sumSquares == 0 && imputesOffset
 }
 
-// trackTraits makes a file's reader collect the traits of its categorical columns, if the markers, the schema
-// or a check depend on them.
+// trackTraits makes a file's reader collect the traits of its categorical columns, if the markers or the schema
+// depend on them.
 func (s *splitter) trackTraits(l *tabular.Layout) {
-	if markers := s.rules().MissingMarkers(); !markers.HavePlaceholders() && !s.needsOffsets() && !s.readsLists() {
+	if markers := s.rules().MissingMarkers(); !markers.HavePlaceholders() && !s.needsOffsets() {
 		return
 	}
 	if s.traits == nil {

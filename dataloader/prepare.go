@@ -26,8 +26,9 @@ type Preparation struct {
 	Header []string
 	// Verbatim names columns whose values are never rewritten.
 	Verbatim []string
-	// Lists names columns of lists, in which 101,205 and 101 205 are two values and not a formatted number.
-	Lists []string
+	// Lists has the columns of lists, in which 101,205 and 101 205 are two values and not a formatted number, with their
+	// separators. A separator is empty if it is unknown.
+	Lists map[string]string
 	// Trained, if not nil, has the settings with which a model's training files were read. They apply to the files that
 	// need them; see recall. Inputs names columns of that model, by which a header line is recognized.
 	Trained *model.ReadSettings
@@ -104,6 +105,9 @@ func (p Preparation) PrepareWithHeader(ctx context.Context, open Opener, files [
 		if !reflect.ValueOf(options).IsZero() {
 			files[i].Options = &options
 		}
+		if err := p.checkListsOf(ctx, open, files[i], settings[i].rules()); err != nil {
+			return nil, nil, nil, err
+		}
 	}
 	return files, header, log.notes, nil
 }
@@ -132,6 +136,11 @@ type fileSample struct {
 	budget     *int // bytes that searchMark may still read in this table; nil if the decimal mark is known
 
 	mayHaveTotals bool // see mayEndInTotals
+}
+
+func (s *fileSample) isList(column int) bool {
+	_, isList := s.Lists[s.header[column]]
+	return isList
 }
 
 // read samples a file, if its format needs that, and validates the user's options against the format.
@@ -271,7 +280,7 @@ func (s *fileSample) sniff(name string, text io.Reader, rules tabular.Rules) io.
 		}
 		for i, value := range fields {
 			value = strings.TrimSpace(value)
-			if !missing(value) && !slices.Contains(s.Lists, s.header[i]) && !(rules.IsSheet && tabular.IsJSONNumber(value)) {
+			if !missing(value) && !s.isList(i) && !(rules.IsSheet && tabular.IsJSONNumber(value)) {
 				s.columns[i].Add(value)
 			}
 		}
@@ -334,7 +343,7 @@ func (s *fileSample) chooseMarks(table dialect.Evidence) {
 			indexes, names = &s.options.DecimalComma, &commas
 		}
 		switch {
-		case slices.Contains(s.Verbatim, s.header[i]), slices.Contains(s.Lists, s.header[i]):
+		case slices.Contains(s.Verbatim, s.header[i]), s.isList(i):
 		case d.Ambiguous != "":
 			ambiguous = append(ambiguous, s.header[i])
 			if example == "" {

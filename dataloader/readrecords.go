@@ -106,13 +106,13 @@ func (p Preparation) ReadRecords(ctx context.Context, open Opener, path string, 
 		return err
 	}
 	log := new(noteLog)
-	if p.Trained != nil {
+	openStart := open
+	if p.Trained != nil || len(p.Lists) > 0 { // Both need the start of the file several times.
 		file, err := open(ctx, path)
 		if err != nil {
 			return err
 		}
 		defer file.Close() // read only
-		openStart := open
 		if file.Size() < 0 {
 			if openStart, open, err = replayStart(file); err != nil {
 				return err
@@ -150,6 +150,10 @@ func (p Preparation) ReadRecords(ctx context.Context, open Opener, path string, 
 	}
 	for _, text := range log.notes {
 		note(text)
+	}
+	rules.Note = nil
+	if err := p.checkListsOf(ctx, openStart, File{Path: path, Options: &s.options}, rules); err != nil {
+		return err
 	}
 	presence := newPresenceCheck(p.Inputs, p.Verbatim, visit)
 	if r != nil {

@@ -298,7 +298,7 @@ func (s *splitter) check() error {
 	if s.hasConstantLabel() && s.ConstantLabel != nil {
 		s.ConstantLabel()
 	}
-	return cmp.Or(s.checkOffsets(), s.checkSeparators(), s.checkClasses())
+	return cmp.Or(s.checkOffsets(), s.checkClasses())
 }
 
 func (s *splitter) hasConstantLabel() bool {

@@ -429,3 +429,16 @@ func Columns(categories []Category) []string {
 	}
 	return columns
 }
+
+// ListSeparators returns the separator of each column that a category reads in the notations of lists.
+func ListSeparators(categories []Category) map[string]string {
+	separators := make(map[string]string)
+	for _, c := range categories {
+		for _, term := range c.Terms {
+			if term.ReadsNotations() {
+				separators[term.Column] = term.Separator
+			}
+		}
+	}
+	return separators
+}

@@ -95,8 +95,12 @@ if TYPE_CHECKING:
         """Decimal mark. "," reads 1.234,5 and "." reads 1,234.5 as 1234.5. Columns of text are not changed."""
         thousands: Literal[".", ","]
         """Thousands separator. Setting it to a period makes the comma the decimal mark, and vice versa. Spaces and apostrophes are always accepted."""
-        separator: Literal[",", ";", "|", "tab"]
-        """Character between the fields of a CSV file."""
+        separator: str
+        """Text between the fields of a CSV file, such as ";", "::" or "\\x01". tab is a tab, and space is any number of spaces."""
+        quote: Literal["double", "none"]
+        """none reads quotes as ordinary characters. double accepts quoted fields even if their lines look like records."""
+        duplicate_files: Literal["skip", "keep"]
+        """keep reads every file, even one with the same content and partition values as another. Default: skip."""
         skip_rows: int
         """Number of lines above the header, including empty ones."""
         sheet: str
@@ -395,8 +399,12 @@ if TYPE_CHECKING:
         """Decimal mark. "," reads 1.234,5 and "." reads 1,234.5 as 1234.5. Columns of text are not changed."""
         thousands: Literal[".", ","]
         """Thousands separator. Setting it to a period makes the comma the decimal mark, and vice versa. Spaces and apostrophes are always accepted."""
-        separator: Literal[",", ";", "|", "tab"]
-        """Character between the fields of a CSV file."""
+        separator: str
+        """Text between the fields of a CSV file, such as ";", "::" or "\\x01". tab is a tab, and space is any number of spaces."""
+        quote: Literal["double", "none"]
+        """none reads quotes as ordinary characters. double accepts quoted fields even if their lines look like records."""
+        duplicate_files: Literal["skip", "keep"]
+        """keep reads every file, even one with the same content and partition values as another. Default: skip."""
         skip_rows: int
         """Number of lines above the header, including empty ones."""
         sheet: str
@@ -495,8 +503,12 @@ if TYPE_CHECKING:
         """Decimal mark. "," reads 1.234,5 and "." reads 1,234.5 as 1234.5. Columns of text are not changed."""
         thousands: Literal[".", ","]
         """Thousands separator. Setting it to a period makes the comma the decimal mark, and vice versa. Spaces and apostrophes are always accepted."""
-        separator: Literal[",", ";", "|", "tab"]
-        """Character between the fields of a CSV file."""
+        separator: str
+        """Text between the fields of a CSV file, such as ";", "::" or "\\x01". tab is a tab, and space is any number of spaces."""
+        quote: Literal["double", "none"]
+        """none reads quotes as ordinary characters. double accepts quoted fields even if their lines look like records."""
+        duplicate_files: Literal["skip", "keep"]
+        """keep reads every file, even one with the same content and partition values as another. Default: skip."""
         skip_rows: int
         """Number of lines above the header, including empty ones."""
         sheet: str
@@ -509,8 +521,12 @@ if TYPE_CHECKING:
         """Decimal mark. "," reads 1.234,5 and "." reads 1,234.5 as 1234.5. Columns of text are not changed."""
         thousands: Literal[".", ","]
         """Thousands separator. Setting it to a period makes the comma the decimal mark, and vice versa. Spaces and apostrophes are always accepted."""
-        separator: Literal[",", ";", "|", "tab"]
-        """Character between the fields of a CSV file."""
+        separator: str
+        """Text between the fields of a CSV file, such as ";", "::" or "\\x01". tab is a tab, and space is any number of spaces."""
+        quote: Literal["double", "none"]
+        """none reads quotes as ordinary characters. double accepts quoted fields even if their lines look like records."""
+        duplicate_files: Literal["skip", "keep"]
+        """keep reads every file, even one with the same content and partition values as another. Default: skip."""
         skip_rows: int
         """Number of lines above the header, including empty ones."""
         sheet: str
@@ -523,8 +539,12 @@ if TYPE_CHECKING:
         """Decimal mark. "," reads 1.234,5 and "." reads 1,234.5 as 1234.5. Columns of text are not changed."""
         thousands: Literal[".", ","]
         """Thousands separator. Setting it to a period makes the comma the decimal mark, and vice versa. Spaces and apostrophes are always accepted."""
-        separator: Literal[",", ";", "|", "tab"]
-        """Character between the fields of a CSV file."""
+        separator: str
+        """Text between the fields of a CSV file, such as ";", "::" or "\\x01". tab is a tab, and space is any number of spaces."""
+        quote: Literal["double", "none"]
+        """none reads quotes as ordinary characters. double accepts quoted fields even if their lines look like records."""
+        duplicate_files: Literal["skip", "keep"]
+        """keep reads every file, even one with the same content and partition values as another. Default: skip."""
         skip_rows: int
         """Number of lines above the header, including empty ones."""
         sheet: str
@@ -537,8 +557,12 @@ if TYPE_CHECKING:
         """Decimal mark. "," reads 1.234,5 and "." reads 1,234.5 as 1234.5. Columns of text are not changed."""
         thousands: Literal[".", ","]
         """Thousands separator. Setting it to a period makes the comma the decimal mark, and vice versa. Spaces and apostrophes are always accepted."""
-        separator: Literal[",", ";", "|", "tab"]
-        """Character between the fields of a CSV file."""
+        separator: str
+        """Text between the fields of a CSV file, such as ";", "::" or "\\x01". tab is a tab, and space is any number of spaces."""
+        quote: Literal["double", "none"]
+        """none reads quotes as ordinary characters. double accepts quoted fields even if their lines look like records."""
+        duplicate_files: Literal["skip", "keep"]
+        """keep reads every file, even one with the same content and partition values as another. Default: skip."""
         skip_rows: int
         """Number of lines above the header, including empty ones."""
         sheet: str
@@ -551,8 +575,12 @@ if TYPE_CHECKING:
         """Decimal mark. "," reads 1.234,5 and "." reads 1,234.5 as 1234.5. Columns of text are not changed."""
         thousands: Literal[".", ","]
         """Thousands separator. Setting it to a period makes the comma the decimal mark, and vice versa. Spaces and apostrophes are always accepted."""
-        separator: Literal[",", ";", "|", "tab"]
-        """Character between the fields of a CSV file."""
+        separator: str
+        """Text between the fields of a CSV file, such as ";", "::" or "\\x01". tab is a tab, and space is any number of spaces."""
+        quote: Literal["double", "none"]
+        """none reads quotes as ordinary characters. double accepts quoted fields even if their lines look like records."""
+        duplicate_files: Literal["skip", "keep"]
+        """keep reads every file, even one with the same content and partition values as another. Default: skip."""
         skip_rows: int
         """Number of lines above the header, including empty ones."""
         sheet: str
@@ -647,8 +675,12 @@ if TYPE_CHECKING:
         """Decimal mark. "," reads 1.234,5 and "." reads 1,234.5 as 1234.5. Columns of text are not changed."""
         thousands: Literal[".", ","]
         """Thousands separator. Setting it to a period makes the comma the decimal mark, and vice versa. Spaces and apostrophes are always accepted."""
-        separator: Literal[",", ";", "|", "tab"]
-        """Character between the fields of a CSV file."""
+        separator: str
+        """Text between the fields of a CSV file, such as ";", "::" or "\\x01". tab is a tab, and space is any number of spaces."""
+        quote: Literal["double", "none"]
+        """none reads quotes as ordinary characters. double accepts quoted fields even if their lines look like records."""
+        duplicate_files: Literal["skip", "keep"]
+        """keep reads every file, even one with the same content and partition values as another. Default: skip."""
         skip_rows: int
         """Number of lines above the header, including empty ones."""
         sheet: str
@@ -661,8 +693,12 @@ if TYPE_CHECKING:
         """Decimal mark. "," reads 1.234,5 and "." reads 1,234.5 as 1234.5. Columns of text are not changed."""
         thousands: Literal[".", ","]
         """Thousands separator. Setting it to a period makes the comma the decimal mark, and vice versa. Spaces and apostrophes are always accepted."""
-        separator: Literal[",", ";", "|", "tab"]
-        """Character between the fields of a CSV file."""
+        separator: str
+        """Text between the fields of a CSV file, such as ";", "::" or "\\x01". tab is a tab, and space is any number of spaces."""
+        quote: Literal["double", "none"]
+        """none reads quotes as ordinary characters. double accepts quoted fields even if their lines look like records."""
+        duplicate_files: Literal["skip", "keep"]
+        """keep reads every file, even one with the same content and partition values as another. Default: skip."""
         skip_rows: int
         """Number of lines above the header, including empty ones."""
         sheet: str

@@ -36,6 +36,8 @@ type tensorParameters struct {
 	MissingValues []string `json:"missing_values,omitempty"`
 	// Kind specifies how a string input is interpreted.
 	Kind model.Kind `json:"kind,omitempty"`
+	// Separator is the separator of a list that is sent as one string.
+	Separator string `json:"separator,omitempty"`
 	// Catalog marks the input that names a catalog item. A request with the "top" parameter omits this input to search
 	// the model's catalog.
 	Catalog bool `json:"catalog,omitempty"`
@@ -65,6 +67,9 @@ func (m *Model) inputs() []tensorMetadata {
 		t := describePort(port)
 		if port.Kind != "" {
 			t.Parameters = &tensorParameters{Kind: port.Kind, Catalog: port.Name == m.catalogInput}
+			if port.Kind == model.KindList && !m.isImported {
+				t.Parameters.Separator = model.ListSeparators(m.predictor.Categories)[port.Name]
+			}
 			if port.Datatype == model.DatatypeFloat && !m.isImported { // A layout has moved it out of the features.
 				t.Parameters.MissingValues = m.markers.InNumbers()
 			}

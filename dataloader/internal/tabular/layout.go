@@ -61,7 +61,6 @@ type Layout struct {
 	Keys          []uint64      // category keys of the last record
 	caches        []*Cache      // for each categorical column; nil where parsing is as fast as a lookup
 	timeTerms     []*model.Term // for each categorical column, a term that reads it as times, or nil
-	separators    [][]string    // for each categorical column; see listSeparators
 	// Markers are the strings that denote a missing value. Quantities are the categorical columns that hold only
 	// numbers or times, in which placeholders such as "?" are missing too. NumericLabels means that the same applies to
 	// the label, except for the strings in Classes.
@@ -182,11 +181,9 @@ func (l *Layout) BindCategories(categories []model.Category) (err error) {
 	l.Nominal = make([]bool, n)
 	l.Separable = make([]bool, n)
 	l.timeTerms = make([]*model.Term, n)
-	l.separators = make([][]string, n)
 	for i := range l.caches {
 		column := l.Header[l.Categories.Place(i)]
 		l.timeTerms[i] = timeTermOf(categories, column)
-		l.separators[i] = listSeparators(categories, column)
 		l.Nominal[i] = anyTerm(categories, column, model.Term.TakesNames)
 		l.Separable[i] = len(l.Categories.Values(i)) == 1 && !anyTerm(categories, column, needsWholeField)
 		if !l.Categories.HasLists() && anyTerm(categories, column, needsParsing) {

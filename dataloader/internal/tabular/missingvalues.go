@@ -20,7 +20,6 @@ type ColumnTraits struct {
 	// These are set only if a term reads the column as times: whether a time has an offset from UTC other than zero, and
 	// whether one is a local time.
 	HasOffset, HasLocalTime bool
-	Lists                   ListTraits `json:",omitzero"`
 }
 
 // Merge adds the traits of other values.
@@ -31,7 +30,6 @@ func (t *ColumnTraits) Merge(other *ColumnTraits) {
 	t.HasPlaceholder = t.HasPlaceholder || other.HasPlaceholder
 	t.HasOffset = t.HasOffset || other.HasOffset
 	t.HasLocalTime = t.HasLocalTime || other.HasLocalTime
-	t.Lists.merge(&other.Lists)
 }
 
 func (t *ColumnTraits) addTime(text string, order datetime.Order) {
@@ -108,9 +106,6 @@ func (l *Layout) SetCategory(i int, field string) error {
 		l.Traits[i].add(field, &l.Markers)
 		if term := l.timeTerms[i]; term != nil {
 			l.Traits[i].addTime(field, term.Order)
-		}
-		if lists := &l.Traits[i].Lists; l.separators[i] != nil && !lists.IsSplit {
-			lists.add(field, l.separators[i])
 		}
 	}
 	return l.Categories.Set(i, field)

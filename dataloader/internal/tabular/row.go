@@ -128,9 +128,6 @@ func (r *RowReader) ReadRecord(dst []float32) (label string, err error) {
 	for i := range r.Categories.NumColumns() {
 		column := r.Categories.Place(i)
 		v := r.Value(column)
-		if v.Kind == List {
-			r.NoteTypedList(i)
-		}
 		text, err := v.flatText()
 		if err == nil && r.Nominal[i] {
 			err = v.checkName(r.Edition, text)

@@ -48,13 +48,6 @@ type SampledValue struct {
 // Add adds a trimmed value.
 func (s *Sample) Add(text string) { s.add(SampledValue{xxhash.Sum64String(text), text}) }
 
-// Merge adds the values of another sample.
-func (s *Sample) Merge(other Sample) {
-	for _, v := range other {
-		s.add(v)
-	}
-}
-
 func (s *Sample) add(v SampledValue) {
 	if len(*s) == sampleSize && v.Hash >= (*s)[sampleSize-1].Hash {
 		return

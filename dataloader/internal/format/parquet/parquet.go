@@ -265,9 +265,6 @@ func (r *Reader) initColumns() error {
 		}
 	}
 	for i, c := range r.termColumns {
-		if c.elements != nil {
-			r.NoteTypedList(i)
-		}
 		if c.elements != nil && r.Separable[i] {
 			c.elements.perElement = true
 			r.decodeAsTerms(&c.elements.columnReader, i)

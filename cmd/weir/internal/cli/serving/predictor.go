@@ -55,6 +55,8 @@ type tensorParameters struct {
 	MissingValues []string `json:"missing_values,omitempty"`
 	// Verbatim is set on the string inputs of an imported model.
 	Verbatim bool `json:"verbatim,omitempty"`
+	// Separator is set on a list, unless the model splits it by the rules of an earlier edition.
+	Separator string `json:"separator,omitempty"`
 	// Optional, Kind and Classes are informational.
 	Optional       []string   `json:"optional,omitempty"`
 	Kind           model.Kind `json:"kind,omitempty"`
@@ -192,14 +194,15 @@ func (p *predictor) rawColumns() (names []string) {
 	return names
 }
 
-// listColumns returns the names of the columns whose values are lists of categories.
-func (p *predictor) listColumns() (names []string) {
+// listColumns returns the separators of the columns whose values are lists of categories.
+func (p *predictor) listColumns() map[string]string {
+	separators := make(map[string]string)
 	for _, input := range p.inputs {
 		if input.Parameters.Kind == model.KindList {
-			names = append(names, input.Name)
+			separators[input.Name] = input.Parameters.Separator
 		}
 	}
-	return names
+	return separators
 }
 
 // jsonColumns returns the names of the columns whose values are sent as JSON text.
