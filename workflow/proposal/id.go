@@ -5,7 +5,7 @@ import (
 	"github.com/weir-ml/weir/internal/text/lazyregexp"
 )
 
-// The parts of the names of id columns.
+// The parts of the names of id columns. RecBole appends the type of a column to its name, as in user_id:token.
 const (
 	userNouns = "user|customer|member|visitor|reviewer|listener|account"
 	itemNouns = "item|product|movie|book|song|track|article|video|game|business|recipe|anime"
@@ -15,10 +15,10 @@ const (
 )
 
 var (
-	userName = lazyregexp.New(`(?i)^(` + userNouns + `)(` + idSuffix + `)?$|^uid$`)
-	itemName = lazyregexp.New(`(?i)^(` + itemNouns + `)(` + idSuffix + `)?$|^(iid|sku|isbn|(parent_)?asin)$`)
+	userName = lazyregexp.New(`(?i)^(` + userNouns + `)(` + idSuffix + `)?(:token)?$|^uid$`)
+	itemName = lazyregexp.New(`(?i)^(` + itemNouns + `)(` + idSuffix + `)?(:token)?$|^(iid|sku|isbn|(parent_)?asin)$`)
 	// otherIDName matches the remaining names of ids. The last three alternatives are the names of pandas row indexes.
-	otherIDName = lazyregexp.New(`(^|[_. -])(?i:id|uid|uuid|guid)$|[a-z](ID|Id)$|(?i:(` + userNouns + `|` + itemNouns + `|` + otherNouns + `)id)$|` +
+	otherIDName = lazyregexp.New(`(^|[_. -])(?i:id|uid|uuid|guid)$|[a-z](ID|Id)$|:token$|(?i:(` + userNouns + `|` + itemNouns + `|` + otherNouns + `)id)$|` +
 		`^$|^Unnamed: 0$|^__index_level_[0-9]+__$`)
 	// stampName matches the names of Unix times.
 	stampName = lazyregexp.New(`(?i)time|stamp|epoch|(^|[_. -])(date|ts|t|at)($|[_. -])`)

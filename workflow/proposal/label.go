@@ -3,6 +3,7 @@ package proposal
 import (
 	"fmt"
 	"math"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,7 +18,7 @@ import (
 var commonLabelNames = []string{"label", "target", "class", "y", "click"}
 
 // labelColumn returns the index of the column to predict: the column that the label argument names, or one with a common
-// label name, or else the last column that is not an index or a time. Times usually record when a row was created.
+// label name, or the ratings of items by users, or else the last column that is not an index or a time. Times usually record when a row was created.
 func labelColumn(columns []dataloader.Column, label string) (int, error) {
 	if label != "" {
 		if i := slices.IndexFunc(columns, func(c dataloader.Column) bool { return c.Name == label }); i >= 0 {
@@ -33,6 +34,12 @@ func labelColumn(columns []dataloader.Column, label string) (int, error) {
 		if i := find(name); i >= 0 && !isCoordinate {
 			return i, nil
 		}
+	}
+	has := func(name *regexp.Regexp) bool {
+		return slices.ContainsFunc(columns, func(c dataloader.Column) bool { return name.MatchString(c.Name) })
+	}
+	if i := find("rating"); i >= 0 && has(userName()) && has(itemName()) { // Elsewhere, a rating is often a feature.
+		return i, nil
 	}
 	for i, c := range slices.Backward(columns) {
 		if c.Index || c.IsRowNumber() || c.Appended {

@@ -9,7 +9,7 @@ import (
 )
 
 // ratingName matches the names of labels that rate an item.
-var ratingName = lazyregexp.New(`(?i)(^|[_ -])(rating|stars|score)$`)
+var ratingName = lazyregexp.New(`(?i)(^|[_ -])(rating|stars|score)(:float)?$`)
 
 const (
 	// minRatings is the minimum mean number of ratings per user and per item that is needed to learn factors.

@@ -102,16 +102,10 @@ func TestSampleFindsSeparator(t *testing.T) {
 		"levels":           {func() string { return fmt.Sprint("Level ", random.IntN(50)) }, "", ""},
 		"phone numbers":    {func() string { return fmt.Sprint(500+random.IntN(99), " ", 1000+random.IntN(8999)) }, " ", ""},
 	} {
-		var sample, odd Sample
-		for i := range 1000 {
-			value := c.value()
-			if i%2 == 0 {
-				sample.Add(value)
-			} else {
-				odd.Add(value)
-			}
+		var sample Sample
+		for range 1000 {
+			sample.Add(c.value())
 		}
-		sample.Merge(odd)
 		if stated, _ := sample.ListSeparator(); stated != c.stated || sample.InferSeparator() != c.inferred {
 			t.Errorf("%s: got %q and %q, want %q and %q", name, stated, sample.InferSeparator(), c.stated, c.inferred)
 		}

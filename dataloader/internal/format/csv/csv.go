@@ -162,6 +162,9 @@ func (c *Reader) readFields() ([]string, error) {
 	}
 	if parse, ok := errors.AsType[*csv.ParseError](err); ok && parse.StartLine < parse.Line {
 		err := fmt.Errorf("%s:%d: a quote opens a field that is not closed properly by line %d; %s", c.Name, parse.StartLine, parse.Line, quoteAdvice)
+		if c.Edition.Has(edition.AnySeparator) && c.options.Quote == "" && c.scanner.separator != "," {
+			return nil, err // Such files often use no quoting. The record is then valid, and must not be skipped.
+		}
 		return nil, &tabular.RecordError{Err: err}
 	} else if ok {
 		return nil, &tabular.RecordError{Err: fmt.Errorf("%s:%d:%d: %w", c.Name, parse.Line, parse.Column, parse.Err)}
