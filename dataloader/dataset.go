@@ -37,7 +37,7 @@ type Dataset struct {
 	Records int `json:"records"`
 	// BadRecords is the number of invalid records that may be skipped. Skipped records are not numbered.
 	BadRecords int `json:"bad_records,omitempty"`
-	// UnusedDates are the partition columns that are not features because they are dates; see WithDatesOf.
+	// UnusedDates are the partition columns that are not features because they are dates, and the row index; see WithDatesOf.
 	UnusedDates []string `json:"unused_dates,omitempty"`
 	// Stream is nil unless the dataset grows.
 	Stream *Stream `json:"stream,omitempty"`

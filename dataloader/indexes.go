@@ -1,8 +1,15 @@
 package dataloader
 
 import (
+	"context"
+	"errors"
 	"slices"
+	"strconv"
+	"strings"
 
+	"github.com/weir-ml/weir/dataloader/internal/format/libsvm"
+	"github.com/weir-ml/weir/dataloader/internal/tabular"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -27,4 +34,25 @@ func requireIndexes(files []File, indexes *model.IndexRange) {
 		options.Indexes = indexes
 		files[i].Options = &options
 	}
+}
+
+// indicatorColumns are the columns of a LibSVM file whose features are read as one list.
+var indicatorColumns = []string{libsvm.LabelColumn, libsvm.IndexesColumn}
+
+// hasIndicators reports whether the first records of a LibSVM file have one-hot encoded ids: many features, each with the value 1.
+func hasIndicators(ctx context.Context, open Opener, f File) bool {
+	const minFeatures = 500
+	highest := uint64(0)
+	rules := tabular.Rules{Edition: edition.Newest}
+	err := readStrings(ctx, open, f, rules, nil, indicatorColumns, func(fields []string, number int64, _ *fieldLocator) error {
+		for text := range strings.SplitSeq(fields[1], tabular.ListSeparator) {
+			index, _ := strconv.ParseUint(text, 10, 64) // It is 0 for an empty list.
+			highest = max(highest, index)
+		}
+		if number == sampleRecords {
+			return errEnough
+		}
+		return nil
+	})
+	return (err == nil || errors.Is(err, errEnough)) && highest >= minFeatures
 }

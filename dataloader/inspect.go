@@ -198,6 +198,7 @@ func (l Look) InspectFiles(ctx context.Context, open Opener, files []File, notes
 	if p.Format, err = commonFormat(files); err != nil {
 		return nil, err
 	}
+	p.readsIndicators = p.Format == formatLibSVM && hasIndicators(ctx, open, files[0])
 	for _, f := range files {
 		p.Partial = p.limitReached()
 		if p.Partial {
@@ -244,6 +245,8 @@ type profiler struct {
 	indexes     map[string]int // index in columns, by name
 	stride      int            // distance between sampled records
 	pandas      pandasMetadata // the metadata of the first file
+
+	readsIndicators bool // see hasIndicators
 }
 
 // limitReached reports whether the requested number of records or values has been read.
@@ -264,6 +267,11 @@ func (p *profiler) addFile(ctx context.Context, open Opener, f File) error {
 	if r == nil {
 		p.Empty = append(p.Empty, f.Path)
 		return nil
+	}
+	if p.readsIndicators {
+		if _, err := project(r, indicatorColumns, nil); err != nil {
+			return err
+		}
 	}
 	found := len(p.columns)
 	if found == 0 {

@@ -148,9 +148,13 @@ func TestAwkwardLogsAreReadOrExplained(t *testing.T) {
 		{name: "a.csv", content: "user,item,click\n1.23457E+11,b,0\n", problem: "1.23457E+11 cannot be a categorical value"},
 		{name: "a.csv", content: "user,item,click\n3153492950633860096.0,b,0\n", problem: "cannot be a categorical value"},
 		{name: "a.jsonl", content: `{"user": 3.15349295063386e18, "item": "b", "click": 0}`, problem: "cannot be a categorical value"},
+		{name: "a.csv", content: "user,item,click\na,b,0.000e+00\na,b,1.000e+00\n", records: 2},
 		{name: "a.csv", content: "user,item,click\n3153492950633860178,12e45678,0\n10.0.0.1,1e999999,1\n", records: 2},
 	} {
 		data, err := splitPrepared(t, c.p, Description{Label: "click", Categories: []string{"user", "item"}}, writeFile(t, c.name, c.content))
+		if slices.Contains(data.Schema.Classes, "0.000e+00") {
+			t.Errorf("%q: got the classes %q", c.content, data.Schema.Classes)
+		}
 		if data.Records != c.records || (err == nil) != (c.problem == "") || !strings.Contains(fmt.Sprint(err), c.problem) {
 			t.Errorf("%q: got %d records and the error %v, want %d and %q", c.content, data.Records, err, c.records, c.problem)
 		}
@@ -246,6 +250,24 @@ func TestShiftedLibSVMIndexesAreRejectedByEveryReader(t *testing.T) {
 			if (err == nil) != (c.problem == "") || !strings.Contains(fmt.Sprint(err), c.problem) {
 				t.Errorf("%q after %q, %s: got the error %v, want %q", c.test, c.training, reader, err, c.problem)
 			}
+		}
+	}
+}
+
+func TestTheRowIndexOfPandasIsNoFeature(t *testing.T) {
+	for content, want := range map[string]string{",x,y\n0,5,a\n1,7,b\n": "x", "Unnamed: 0,x,y\n0,5,a\n1,7,b\n": "x", ",y\n0,a\n1,b\n": ""} {
+		data, err := splitPrepared(t, Preparation{}, Description{Label: "y"}, writeFile(t, "a.csv", content))
+		if err != nil || len(data.Schema.Features) != 1 || data.Schema.Features[0].Name != want {
+			t.Errorf("%q: got the features %+v and the error %v, want only %q", content, data.Schema.Features, err, want)
+		}
+	}
+}
+
+func TestOneHotLibSVMIsProfiledAsAList(t *testing.T) {
+	for content, want := range map[string]int{"1 3:1 900:1\n0 4:1 901:1\n": 2, "1 3:1 900:0.5\n": 901, "1 3:1 9:1\n": 10} {
+		p, err := Inspect(t.Context(), openFile, []string{writeFile(t, "a.svm", content).Path}, 0)
+		if err != nil || len(p.Columns) != want || (p.Columns[1].Type == TypeList) != (want == 2) {
+			t.Errorf("%q: got %.300s and the error %v, want %d columns", content, fmt.Sprint(p), err, want)
 		}
 	}
 }

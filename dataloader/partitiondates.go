@@ -66,6 +66,16 @@ func (s *splitter) dropPartitionDates(l *tabular.Layout) {
 	})
 }
 
+// dropRowIndex is dropPartitionDates for the index that pandas writes. It reveals the label of a sorted table, and no request has it.
+func (s *splitter) dropRowIndex() {
+	i := slices.IndexFunc(s.features, func(name string) bool { return name == "" || name == "Unnamed: 0" || name == "__index_level_0__" })
+	hasOthers := len(s.features)+len(s.categories)+len(s.raw) > 1
+	if i >= 0 && hasOthers && s.Missing[s.features[i]] == "" && s.Edition.Has(edition.UnusedRowIndex) {
+		s.unusedDates = append(s.unusedDates, s.features[i])
+		s.features = slices.Delete(s.features, i, i+1)
+	}
+}
+
 // WithDatesOf returns the dataset with those of its UnusedDates that are features of an earlier model.
 func (d Dataset) WithDatesOf(earlier model.Schema) Dataset {
 	for _, f := range earlier.Features {

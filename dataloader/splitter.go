@@ -168,6 +168,7 @@ func (s *splitter) bindLayout(l *tabular.Layout) (err error) {
 			return err
 		}
 		s.dropPartitionDates(l)
+		s.dropRowIndex()
 		if l.VectorLength != nil {
 			lengthOf := func(name string) (int, error) { return l.VectorLength(slices.Index(l.Header, name)) }
 			if s.features, err = expandVectors(s.features, lengthOf); err != nil {

@@ -1,6 +1,7 @@
 package model
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"strconv"
@@ -70,6 +71,15 @@ func CheckNumberName(e edition.Edition, text string) error {
 	}
 	_, err := floatName(text)
 	return err
+}
+
+// ClassName returns a label without the exponent that NumPy's savetxt gives every number.
+func ClassName(e edition.Edition, text string) string {
+	if !hasExponent(text) || !e.Has(edition.FloatsInText) {
+		return text
+	}
+	plain, _ := floatName(text) // A label is no id, so it stays valid if it is large.
+	return cmp.Or(plain, text)
 }
 
 // hasExponent reports whether text ends like a float of C, Python or a spreadsheet, as in 1e+05. The sign tells it from a

@@ -19,6 +19,7 @@ func checkGates(parent *syntax.Node, p *syntax.Reporter) {
 		if op := operator.OfStep(step.Value); op.Exports || op.Deploys {
 			checkBypass(step, steps, p)
 			checkLostThreshold(step, steps, p)
+			checkTrainingScores(step, steps, p)
 		}
 	}
 }
@@ -68,6 +69,45 @@ func checkLostThreshold(step syntax.Field, steps *syntax.Node, p *syntax.Reporte
 			p.Report(modelOf(step).At, "this model lacks the threshold that step %s chooses; write ${steps.%[1]s.model}, or remove that step", tuning.Name)
 		}
 	}
+}
+
+// checkTrainingScores reports a condition that judges a model only by the records that it was trained on, although its split holds
+// some out.
+func checkTrainingScores(step syntax.Field, steps *syntax.Node, p *syntax.Reporter) {
+	when := step.Value.Get("when")
+	if when == nil {
+		return
+	}
+	var evaluation, split string
+	for _, other := range steps.Fields {
+		if !when.Mentions("steps." + other.Name) {
+			continue
+		}
+		evaluation, split = other.Name, trainedSplit(other, steps)
+		if split == "" {
+			return
+		}
+	}
+	if split != "" {
+		p.Report(when.At, "step %s scores the model on its training records, so an overfitted model would pass; evaluate it on ${steps.%s.test}",
+			evaluation, split)
+	}
+}
+
+var stepOutput = lazyregexp.New(`^\$\{steps\.([\w-]+)\.(\w+)\}$`)
+
+// trainedSplit returns the name of a split if a step scores a model on the training set of that split, and the model was trained on it.
+func trainedSplit(step syntax.Field, steps *syntax.Node) string {
+	dataOf := func(step *syntax.Node) string { return step.Get("with").Get("data").StringValue() }
+	data, model := stepOutput().FindStringSubmatch(dataOf(step.Value)), stepOutput().FindStringSubmatch(modelOf(step).StringValue())
+	if !operator.OfStep(step.Value).Scores || data == nil || model == nil || data[2] != "train" || dataOf(steps.Get(model[1])) != data[0] {
+		return ""
+	}
+	split := steps.Get(data[1])
+	if holdout := split.Get("with").Get("holdout"); !operator.OfStep(split).Splits || (holdout != nil && holdout.Text == "0") {
+		return ""
+	}
+	return data[1]
 }
 
 func modelOf(step syntax.Field) *syntax.Node { return step.Value.Get("with").Get("model") }

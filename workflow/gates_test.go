@@ -20,7 +20,15 @@ func TestGatesThatMissTheirPurposeAreRefused(t *testing.T) {
 		return fmt.Sprintf("  %s: {operator: %s, %swith: {model: \"${steps.%s.model}\", name: %[1]s}}\n", name, op, when, source)
 	}
 	gated := step("keep", "export", "train", "steps.score.auc > 0.9")
+	const seen = `  seen: {operator: evaluate, with: {data: "${steps.split.train}", model: "${steps.train.model}"}}` + "\n"
+	sweep := func(rounds string) string {
+		return `  t: {each: {n: [5, 9]}, best: lowest loss, operator: train, with: {data: "${steps.split.train}", model: {trees: {rounds: ` + rounds + `}}}}`
+	}
 	for steps, want := range map[string]string{
+		seen + step("keep", "export", "train", "steps.seen.auc > 0.9"):                   "evaluate it on ${steps.split.test}",
+		seen + step("keep", "export", "train", "steps.seen.auc < steps.score.auc + 0.1"): "",
+		sweep("5"):           "no setting uses n",
+		sweep(`"${each.n}"`): "",
 		step("keep", "export", "train", "steps.score.accuracy > 70"):                                                                                "for 70%, write 0.7",
 		step("keep", "export", "train", "steps.score.auc > 0.5 and steps.score.recall >= 90"):                                                       "recall is at most 1",
 		step("keep", "export", "train", "steps.score.accuracy > 2 * steps.score.recall"):                                                            "",

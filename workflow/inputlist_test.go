@@ -23,7 +23,7 @@ func TestListsFromTheCommandLine(t *testing.T) {
 		{"", "[a, b]", "is not a JSON array"},
 		{"", "[1] [2]", "is not a JSON array"},
 		{"", "eu\nRome, Italy", "write one item per line"},
-		{"", "\xff\xfee\x00", "is not UTF-8"},
+		{"", "Z\xfcrich", "is not UTF-8"},
 	} {
 		got, err := Input{Name: "v", Kind: List, items: test.items}.Encode(test.text)
 		if (err == nil && got != test.want) || (err != nil && !strings.Contains(err.Error(), test.want)) {

@@ -23,6 +23,7 @@ func (d *document) checkMistakes() {
 		checkBest(step, d.Reporter)
 		checkPruningOrder(step, d.Reporter)
 		checkFolds(step, d.Reporter)
+		checkVariables(step, d.Reporter)
 		checkTemplates(step.Value.Get("with"), d.Reporter)
 	}
 	visitRespelled(d.root, func(n *syntax.Node) {
@@ -72,6 +73,23 @@ func checkBest(step syntax.Field, p *syntax.Reporter) {
 		p.Report(best.At, "'best' would select the worst run, because lower %s is better; write 'best: %s %s'", metric, bestLowest, output)
 	case order == bestLowest && isScore:
 		p.Report(best.At, "'best' would select the worst run, because higher %s is better; write 'best: %s %s'", metric, bestHighest, output)
+	}
+}
+
+// checkVariables reports a variable of a sweep that no setting uses, so that "best" would choose among equal runs. The runs of a
+// command may differ by themselves.
+func checkVariables(step syntax.Field, p *syntax.Reporter) {
+	runsCommand := func(f syntax.Field) bool {
+		return operator.OfStep(f.Value).RunsCommand || f.Value.Get("workflow") != nil
+	}
+	if step.Value.Get("best") == nil || runsCommand(step) || slices.ContainsFunc(allSteps(step.Value), runsCommand) || step.Value.Mentions("${each}") {
+		return
+	}
+	for _, variable := range step.Value.Get("each").FieldsOrNil() {
+		if variable.Name != FoldVariable && !step.Value.Mentions("each."+variable.Name) { // checkFolds has better advice.
+			p.Report(variable.Value.At, "no setting uses %s, so its values would give the same result; write ${each.%[1]s} in the setting that it should vary",
+				variable.Name)
+		}
 	}
 }
 

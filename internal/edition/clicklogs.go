@@ -13,6 +13,8 @@ const (
 	// FloatsInText treats a float in text like a typed one if it is a categorical value: 1e+05 is 100000, and an id that was
 	// rounded is invalid. Earlier editions hash the text.
 	FloatsInText Edition = 9
+	// UnusedRowIndex leaves the unnamed index of pandas out of the features, unless the split names it or the base model has it.
+	UnusedRowIndex Edition = 9
 	// CheckedIndexes rejects a LibSVM file whose indexes start at another number than those of the model's training files.
 	CheckedIndexes Edition = 9
 )

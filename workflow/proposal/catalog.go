@@ -17,7 +17,7 @@ type Retrieval struct{ User, Item string }
 func proposeRetrieval(data string, profile *dataloader.Profile) *Proposal {
 	const minChoices = 2 // With fewer choices per user, no choice can be held out.
 	pair := findInteractions(profile, -1, minChoices)
-	if pair == nil || profile.Unreadable > profile.Records {
+	if pair == nil || isMisread(profile) {
 		return nil
 	}
 	user, item := profile.Columns[pair[0]], profile.Columns[pair[1]]

@@ -166,7 +166,7 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 		return nil, fmt.Errorf("%s: %w", data, err)
 	}
 	target := profile.Columns[labelIndex]
-	if profile.Unreadable > profile.Records {
+	if isMisread(profile) {
 		return nil, fmt.Errorf("%s: %d of %d records cannot be read, too many to train a representative model: %s",
 			data, profile.Unreadable, profile.Unreadable+profile.Records, profile.Errors[0])
 	}
@@ -281,6 +281,9 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 	p.Training = p.chooseTraining(profile.Records, p.effectiveRecords(target, profile.Records), values)
 	if p.Ratings {
 		p.Training = Shape{Records: float64(profile.Records) * (1 - holdout)}.Factorization()
+		if areSparse(profile, pair) {
+			p.Training.Why, p.Training.Factors = "A bias for each user and item, because they have too few ratings to learn factors.", 0
+		}
 	}
 	p.Bar = p.baseline(target, profile.Records, o.Edition)
 	p.warnOfRareClass(target, profile.Records)
@@ -290,6 +293,13 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 
 // IsFile reports whether Data is a path rather than a dataset name such as clicks@3.
 func (p *Proposal) IsFile() bool { return !strings.Contains(p.Data, "@") }
+
+// isMisread reports whether a table has too many unreadable records to skip them. They then share a cause, such as lines whose
+// empty fields were cut off, so the others are not a random sample.
+func isMisread(profile *dataloader.Profile) bool {
+	const few = 20
+	return profile.Unreadable > profile.Records || (profile.Unreadable > few && 10*profile.Unreadable > profile.Records)
+}
 
 // explainNoRecords describes a table without any readable record.
 func explainNoRecords(profile *dataloader.Profile) string {

@@ -141,14 +141,14 @@ func TestLabels(t *testing.T) {
 	}
 }
 
-// A table is rejected if most records are unreadable, or if a file lacks the label.
+// A table is rejected if many records are unreadable, or if a file lacks the label.
 func TestMisreadTablesAreRejected(t *testing.T) {
 	broken := table(100, numberColumn("price", 0), binaryLabel(60, 40))
-	broken.Unreadable, broken.Errors = 300, []string{"a.csv:3: the record has 4 columns"}
+	broken.Unreadable, broken.Errors = 30, []string{"a.csv:3: the record has 4 columns"}
 	headerless := table(100, numberColumn("price", 0), binaryLabel(60, 40))
 	headerless.Columns[1].Without = "2.csv"
 	for want, profile := range map[string]*dataloader.Profile{
-		"300 of 400 records cannot be read": broken, "2.csv lacks the column answer, which other files have": headerless,
+		"30 of 130 records cannot be read": broken, "2.csv lacks the column answer, which other files have": headerless,
 	} {
 		if _, err := New("days", profile, ""); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v, want %q", err, want)

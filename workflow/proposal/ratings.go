@@ -12,8 +12,9 @@ import (
 var ratingName = lazyregexp.New(`(?i)(^|[_ -])(rating|stars|score)(:float)?$`)
 
 const (
-	// minRatings is the minimum mean number of ratings per user and per item that is needed to learn factors.
-	minRatings = 5
+	// minRatings is the minimum mean number of ratings per user and per item that is needed to learn their biases. Factors need
+	// minFactorRatings for one of them.
+	minRatings, minFactorRatings = 5, 10
 	// ratingPenalty, divided by the global batch size, is the L2 strength of the factors. The gradient of a row is divided
 	// by that size, and its penalty is not.
 	ratingPenalty = 0.4
@@ -44,6 +45,10 @@ func findInteractions(profile *dataloader.Profile, label, minRecords int) (pair 
 		}
 	}
 	return pair
+}
+
+func areSparse(profile *dataloader.Profile, pair []int) bool {
+	return min(profile.Columns[pair[0]].Distinct, profile.Columns[pair[1]].Distinct)*minFactorRatings > profile.Records
 }
 
 func isTime(c dataloader.Column) bool {

@@ -384,7 +384,7 @@ func (l *Layout) Class(text string) (string, error) {
 	case len(text) > maxLabelBytes:
 		return "", fmt.Errorf("the label is longer than %d bytes", maxLabelBytes)
 	case l.Threshold == nil:
-		return text, nil
+		return model.ClassName(l.Edition, text), nil
 	}
 	if l.belowClass == "" {
 		l.belowClass, l.aboveClass = model.ThresholdClasses(*l.Threshold)

@@ -22,7 +22,7 @@ const (
 	denseRecords, countStride = 4096, 31
 )
 
-// CaseCheck detects a column whose values a model knows only in another case, such as Pro for pro. A model stores only the
+// CaseCheck detects a column whose values a model knows only in another case, such as Pro for pro, or with other leading zeros. A model stores only the
 // hashes of its values, so the check looks up the usual spellings of each unknown value. It is not safe for concurrent use.
 type CaseCheck struct {
 	predictor *model.Predictor
@@ -94,7 +94,7 @@ func (c *CaseCheck) mismatchOf(ctx context.Context, column countedColumn) (probl
 	})
 	var spellings []string
 	for _, value := range values {
-		spellings = append(append(spellings, value), usualCases(value)...)
+		spellings = append(append(spellings, value), usualSpellings(value)...)
 	}
 	known, err := c.knownValues(ctx, column.category, spellings)
 	if err != nil {
@@ -107,7 +107,7 @@ func (c *CaseCheck) mismatchOf(ctx context.Context, column countedColumn) (probl
 			continue
 		}
 		numUnknown += column.counts[value]
-		others := usualCases(value)
+		others := usualSpellings(value)
 		if i := slices.IndexFunc(others, func(other string) bool { return known[other] }); i >= 0 {
 			numMiscased += column.counts[value]
 			example = cmp.Or(example, fmt.Sprintf("%.60q where it was trained on %.60q", value, others[i]))
@@ -117,8 +117,8 @@ func (c *CaseCheck) mismatchOf(ctx context.Context, column countedColumn) (probl
 	if 2*numMiscased <= numUnknown || float64(numMiscased) < MinMiscasedShare*float64(c.records) {
 		return nil, nil
 	}
-	return fmt.Errorf("column %s: the model knows the values of %.0f%% of the records only in another case, such as %s; "+
-		"values are case-sensitive, so spell them as in the training data", column.category.Terms[0].Column,
+	return fmt.Errorf("column %s: the model knows the values of %.0f%% of the records only in another case or with other leading zeros, such as %s; "+
+		"spell them as in the training data", column.category.Terms[0].Column,
 		100*float64(numMiscased)/float64(c.records), example), nil
 }
 
@@ -150,8 +150,17 @@ func (c *CaseCheck) knownValues(ctx context.Context, category model.Category, va
 	return known, nil
 }
 
-// usualCases returns a value in lower case, in upper case, with a capital first letter, and with a capital in each word.
-func usualCases(value string) []string {
+// usualSpellings returns a value in lower case, in upper case, with a capital first letter, and with a capital in each word. For
+// digits, it returns the value with the zeros that a tool may have removed or kept.
+func usualSpellings(value string) []string {
+	if value != "" && strings.Trim(value, "0123456789") == "" {
+		const maxZeros = 8
+		spellings := []string{cmp.Or(strings.TrimLeft(value, "0"), value)}
+		for n := range maxZeros {
+			spellings = append(spellings, strings.Repeat("0", n+1)+value)
+		}
+		return spellings
+	}
 	lower := strings.ToLower(value)
 	sentence, title := []rune(lower), []rune(lower)
 	for i, letter := range title {

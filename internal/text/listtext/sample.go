@@ -9,7 +9,9 @@ import (
 )
 
 // separators are the usual separators besides the bar. Those that are least likely to occur inside a value come first.
-var separators = []struct{ text, name string }{{"^", "carets"}, {";", "semicolons"}, {"\t", "tabs"}, {",", "commas"}, {" ", "spaces"}}
+var separators = []struct{ text, name string }{
+	{"\x02", "Hive's control characters"}, {"^", "carets"}, {";", "semicolons"}, {"\t", "tabs"}, {",", "commas"}, {" ", "spaces"},
+}
 
 // Name returns the plural noun for a separator that a Sample or SeparatorIn has found.
 func Name(separator string) string {
@@ -58,7 +60,7 @@ func (s *Sample) add(v SampledValue) {
 	}
 	if len(v.Text) > maxValueBytes {
 		v.Text = v.Text[:maxValueBytes]
-		if end := strings.LastIndexAny(v.Text, "^;\t, "); end > 0 { // Keep only whole elements.
+		if end := strings.LastIndexAny(v.Text, "\x02^;\t, "); end > 0 { // Keep only whole elements.
 			v.Text = strings.TrimRight(v.Text[:end], ", ")
 		}
 	}

@@ -33,7 +33,7 @@ func TestValuesInAnotherCaseAreRefused(t *testing.T) {
 		}
 		return split["train"].(dataloader.Dataset)
 	}
-	const known = "1,pro,0\n2,New York,1\n"
+	const known = "1,pro,0\n2,New York,1\n3,02134,1\n"
 	train := dataset(known)
 	trained := model.Trained{Version: 1, Spec: model.Spec{Factors: 2}, Schema: train.Schema}
 	m, err := model.New(trained.Spec, trained.Schema)
@@ -55,6 +55,7 @@ func TestValuesInAnotherCaseAreRefused(t *testing.T) {
 	}{
 		"capitalized":       {"1,Pro,0\n2,New York,1\n", edition.Newest, `such as "Pro" where it was trained on "pro"`},
 		"lower case":        {"1,pro,0\n2,new york,1\n", edition.Newest, `such as "new york" where it was trained on "New York"`},
+		"leading zeros":     {"1,pro,0\n2,2134,1\n", edition.Newest, `such as "2134" where it was trained on "02134"`},
 		"new values":        {"1,team,0\n2,Rome,1\n", edition.Newest, ""},
 		"a rare typo":       {strings.Repeat(known, 20) + "1,Pro,0\n", edition.Newest, ""},
 		"a match by chance": {"1,Pro,0\n2,aB,1\n3,Cd,1\n", edition.Newest, ""},

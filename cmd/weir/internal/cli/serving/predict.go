@@ -42,7 +42,7 @@ in the column order of the training data, then the raw categorical values.
 'weir model show' lists the inputs in this order. If the only input is raw text, each argument
 is one text. For an input that is a file, such as an image, pass its path.
 
---file accepts the same formats as training data, of any size. Columns are matched by name,
+--file accepts one file in any format of training data, of any size. Columns are matched by name,
 in any order, and extra columns are ignored. A file without a header must use the order
 above; a warning appears if its first line could be a header with other names. If the model
 was trained on files without a header, the file can also have their columns, with or without
@@ -234,6 +234,9 @@ func (s *recordSource) read(ctx context.Context, p *predictor, visit func(fields
 	if dataloader.IsImage(s.file) {
 		return fmt.Errorf("%s is an image, but --file expects a table; pass the image as an argument: weir predict %s %s",
 			s.file, p.deployment, shell.Quote(s.file))
+	}
+	if info, err := os.Stat(s.file); err == nil && info.IsDir() {
+		return fmt.Errorf("%s is a directory, but --file expects one file; score a directory with a 'predict' step, see docs/guides/tables.md", s.file)
 	}
 	warn := func(note string) { fmt.Fprintln(s.progress.Out, "warning:", cmdline.AsReadFlags(note)) }
 	if s.file == "" {
