@@ -69,7 +69,7 @@ func publicDir(t *testing.T) string {
 // writeOrders writes a table that every user can read, if its directory allows that.
 func writeOrders(t *testing.T, path string, records int) string {
 	orFatal(0, os.MkdirAll(filepath.Dir(path), 0o755))(t)
-	orFatal(0, os.WriteFile(path, []byte("id\n"+strings.Repeat("1\n", records)), 0o644))(t)
+	orFatal(0, os.WriteFile(path, []byte("id\n"+strings.Repeat(filepath.Base(path)+"\n", records)), 0o644))(t)
 	return path
 }
 

@@ -46,8 +46,13 @@ def is_users(name: object) -> bool:
 
 
 def modules() -> dict[str, types.ModuleType]:
-    """Return the user's modules that have been imported, by name."""
-    return {name: module for name, module in sys.modules.copy().items() if is_users_namespace(_namespace_of(module))}
+    """Return the user's Python modules that have been imported, by name."""
+    return {name: module for name, module in sys.modules.copy().items() if _is_users_source(_namespace_of(module))}
+
+
+def _is_users_source(namespace: Mapping[str, object]) -> bool:
+    # Triton and PyTorch compile extensions into their caches while a script runs. A later process cannot import those by name.
+    return is_users_namespace(namespace) and not str(namespace.get("__file__")).endswith(".so")
 
 
 @functools.cache
@@ -56,7 +61,7 @@ def private_names() -> frozenset[str]:
     names: set[bytes] = set()
     for module in modules().values():
         file = _namespace_of(module).get("__file__")
-        if isinstance(file, str) and not file.endswith(".so"):
+        if isinstance(file, str):
             with contextlib.suppress(OSError):  # The module came from an archive, or from standard input.
                 names.update(re.findall(rb"\b_\w+", Path(file).read_bytes()))
     return frozenset(name.decode() for name in names)

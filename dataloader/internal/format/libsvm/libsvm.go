@@ -34,8 +34,8 @@ type source struct {
 	indexBits int // width of a feature index; see edition.WideIndexes
 
 	trained *model.IndexRange // nil unless the file is read for a model
-	hasZero bool                // a record has had feature 0
-	highest uint64              // the highest index so far
+	hasZero bool              // a record has had feature 0
+	highest uint64            // the highest index so far
 }
 
 // Names of the columns other than f0, f1, ….
