@@ -26,6 +26,7 @@ func (r *inputReport) checkSizes(ctx context.Context, w *workflow.Workflow, file
 		size, isKnown := known[string(key)]
 		if !isKnown && inputBytes(source.Select(name, files)) >= datasize.MinBytes {
 			preparation := dataloader.Preparation{ReadOptions: split.Read, Header: split.Header, Verbatim: split.Text}
+			preparation.DuplicateFiles = dataloader.KeepDuplicates // Proving that files are equal could mean reading all of them.
 			if table, err := inputs.Table(ctx, edition.Newest, preparation, name); err == nil {
 				size = split.Reading(edition.Newest, table.Files).EstimateSize(ctx, inputs.Open)
 			}

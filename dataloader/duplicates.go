@@ -35,7 +35,7 @@ type copyKey func(ctx context.Context, f File) (string, error)
 func (p Preparation) dropCopies(ctx context.Context, open Opener, files []File, log *noteLog) ([]File, error) {
 	// A Delta Lake log states which files count, and equal IDX images may have different labels.
 	isExempt := func(f File) bool { return f.options().Schema != nil || f.Labels != nil }
-	if p.DuplicateFiles == keepDuplicates || !p.edition().Has(edition.DistinctFiles) || slices.ContainsFunc(files, isExempt) {
+	if p.DuplicateFiles == KeepDuplicates || !p.edition().Has(edition.DistinctFiles) || slices.ContainsFunc(files, isExempt) {
 		return files, nil
 	}
 	groups := [][]File{files}
@@ -140,7 +140,7 @@ func (p Preparation) hashContent(ctx context.Context, open Opener, f File, limit
 
 // checkTestFiles rejects a test file that is a copy of a training file. All files must have their digests.
 func (s *splitter) checkTestFiles(training, test []File) error {
-	if s.Read.DuplicateFiles == keepDuplicates || !s.Edition.Has(edition.DistinctFiles) || isRecordFormat(s.format) || len(test) == 0 {
+	if s.Read.DuplicateFiles == KeepDuplicates || !s.Edition.Has(edition.DistinctFiles) || isRecordFormat(s.format) || len(test) == 0 {
 		return nil
 	}
 	paths := make(map[string]string, len(training))

@@ -19,7 +19,7 @@ func TestModelKeepsTheUnitOfItsDurations(t *testing.T) {
 	milliseconds, nanoseconds := datatype.Type{Kind: datatype.Duration, Decimals: 3}, datatype.Type{Kind: datatype.Duration, Decimals: 9}
 	describe := func(train, test datatype.Type) (model.Schema, error) {
 		d := Description{Edition: edition.Newest, Files: files(train), Test: files(test), Label: "y", Predict: "number"}
-		d.Read.DuplicateFiles = keepDuplicates
+		d.Read.DuplicateFiles = KeepDuplicates
 		data, _, err := Describe(t.Context(), openFile, d)
 		return data.Schema, err
 	}

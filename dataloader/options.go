@@ -32,7 +32,8 @@ type ReadOptions struct {
 	DuplicateFiles string `json:"duplicate_files,omitempty"`
 }
 
-const keepDuplicates = "keep"
+// KeepDuplicates is the value of ReadOptions.DuplicateFiles that reads every file.
+const KeepDuplicates = "keep"
 
 // SeparatorPattern matches the values of ReadOptions.Separator, and SeparatorForm describes them. It excludes letters, which are
 // rather a name, such as "comma", or a regular expression.
@@ -47,7 +48,7 @@ var separatorPattern = lazyregexp.New(SeparatorPattern)
 func Quotes() []string { return []string{tabular.QuoteDouble, tabular.QuoteNone} }
 
 // DuplicatePolicies are the values of ReadOptions.DuplicateFiles.
-func DuplicatePolicies() []string { return []string{"skip", keepDuplicates} }
+func DuplicatePolicies() []string { return []string{"skip", KeepDuplicates} }
 
 // Separators are the values of ReadOptions.Separator before edition.AnySeparator.
 func Separators() []string { return []string{",", ";", "|", "tab"} }

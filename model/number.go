@@ -108,7 +108,8 @@ func floatName(text string) (string, error) {
 	// Other digits before ".0" come from a decimal type, which is exact.
 	isFloat := exponent >= 0 || text == strconv.FormatFloat(x, 'f', 1, 64) || text == strconv.FormatFloat(x, 'f', -1, 64)+".0"
 	if isAbbreviated || (isFloat && math.Abs(x) > 1<<53) {
-		return "", fmt.Errorf("%s cannot be a categorical value, because floats of this magnitude lose precision; store the column as integers or strings", text)
+		return "", fmt.Errorf("%s cannot be a categorical value, because floats of this magnitude lose precision; "+
+			"store the column as integers or strings", text)
 	}
 	if exponent < 0 {
 		return text, nil

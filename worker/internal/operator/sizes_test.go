@@ -32,6 +32,7 @@ func TestStepsRefuseLargeDataAtTheirStart(t *testing.T) {
 	}
 	step := Step{Logger: slog.New(slog.DiscardHandler), Spec: &weirv1.TaskSpec{Edition: uint32(edition.Newest), Resources: &weirv1.Resources{MemoryBytes: 1}}}
 	config := workflow.SplitConfig{Data: dir, Label: "y", Categories: []string{"each(ids)"}, Holdout: 0.2, Stratify: true}
+	config.Read.DuplicateFiles = dataloader.KeepDuplicates
 	if _, err := runSplit(t.Context(), step, config); !IsPermanent(err) || !strings.Contains(err.Error(), "about 6 billion records") {
 		t.Errorf("split: %v", err)
 	}
