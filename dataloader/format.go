@@ -140,7 +140,7 @@ func errUnknownFormat(path, example string) error {
 func RequireParquet(ctx context.Context, open Opener, path string) error {
 	file, err := open(ctx, path)
 	if err != nil {
-		return err
+		return errors.Join(errUnknownFormat(path, formatTSV), err)
 	}
 	defer file.Close() // read only
 	_, head, err := decompress(baseName(path), file)
