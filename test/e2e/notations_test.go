@@ -101,7 +101,7 @@ func TestGeneratedLogsHaveOneMeaningInEveryInterface(t *testing.T) {
 	c.mustSucceed(t, spec(readingSteps["train"], `  export: {operator: export, with: {model: "${steps.train.model}", name: notations}}
   deploy: {operator: deploy, with: {model: "${steps.export.model}", below_baseline: true}}
 `), "-p", "log="+filepath.Join(root, "typed.parquet"))
-	defer c.outputOrFail(t, "undeploy", "notations")
+	defer c.outputOrFail(t, "deployment", "rm", "notations")
 
 	var served struct {
 		Results []struct{ Probabilities map[string]float32 }
