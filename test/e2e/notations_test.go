@@ -80,8 +80,8 @@ var readingSteps = map[string]string{
 	"train": `  split: {operator: split, retries: 0, with: {data: "${inputs.log}", label: click, categories: [user, item, 'each(history, ",")']}}
   train: {operator: train, with: {data: "${steps.split.train}", optimizer: {name: adagrad, learning_rate: 0.2}, epochs: 1, batch: 32, replicas: 1}}
 `,
-	"evaluate": `  evaluate: {operator: evaluate, retries: 0, with: {data: "${inputs.log}", model: notations@1}}` + "\n",
-	"predict":  `  predict: {operator: predict, retries: 0, with: {data: "${inputs.log}", model: notations@1, columns: [click], to: scores.csv}}` + "\n",
+	"evaluate": `  evaluate: {operator: evaluate, retries: 0, with: {data: "${inputs.log}", model: notations@latest}}` + "\n",
+	"predict":  `  predict: {operator: predict, retries: 0, with: {data: "${inputs.log}", model: notations@latest, columns: [click], to: scores.csv}}` + "\n",
 }
 
 func TestGeneratedLogsHaveOneMeaningInEveryInterface(t *testing.T) {
