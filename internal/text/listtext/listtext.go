@@ -81,7 +81,7 @@ func Literal(field, separator string) (elements []string, ok bool) {
 		return elements, ok && strings.Contains(body, ",")
 	}
 	if separator != Bar && separator != " " && strings.TrimSpace(separator) != "," {
-		if elements, ok = scan(body, separator); len(elements) > 1 {
+		if elements, _ = scan(body, separator); len(elements) > 1 {
 			return elements, true
 		}
 	}
