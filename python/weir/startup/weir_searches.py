@@ -44,8 +44,8 @@ def _pattern(event: str, arguments: tuple[Any, ...]) -> str:
     if event.startswith("pathlib."):
         directory, pattern = map(os.fsdecode, arguments)
         return os.path.join(directory, "**", pattern) if event.endswith("rglob") else os.path.join(directory, pattern)
-    pattern, is_recursive, directory, descriptor = (*arguments, None, None)[:4]
+    pattern, is_recursive, root, descriptor = (*arguments, None, None)[:4]
     if descriptor is not None:
         return ""
     text = os.fsdecode(pattern)
-    return os.path.join(os.fsdecode(directory or ""), text if is_recursive else text.replace("**", "*"))
+    return os.path.join(os.fsdecode(root or ""), text if is_recursive else text.replace("**", "*"))

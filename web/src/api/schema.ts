@@ -2214,6 +2214,10 @@ export interface components {
             candidate?: number;
             /** @description The best finite value on the curve of the score, if the score is a metric of a command. Since log format 11, as is the next field. */
             curve_best?: number | string;
+            /** @description For each of the outputs that must not decide a condition: the reason and its remedy. Since log format 12. */
+            doubts?: {
+                [key: string]: string;
+            };
             /** @description The run's value of "each", as JSON. */
             each?: string;
             /** @description Position among the loop values, starting at 0. Set only in a large loop, and by ListLoopItems. */
@@ -5422,6 +5426,10 @@ export interface components {
             deadline_ms?: number;
             /** @description The deployments that the run's steps deploy to. An empty name stands for the name of the model. */
             deploys_to?: string[];
+            /** @description Like Child.doubts for the values and inputs that the run has from its parent, keyed by reference. Since log format 12. */
+            doubts?: {
+                [key: string]: string;
+            };
             /** @description The outputs from before a retry, until the run succeeds again. Since log format 10. */
             earlier_outputs?: {
                 [key: string]: string;
