@@ -44,8 +44,8 @@ def _pattern(event: str, arguments: tuple[Any, ...]) -> str:
     if event.startswith("pathlib."):
         directory, pattern = map(os.fsdecode, arguments)
         return os.path.join(directory, "**", pattern) if event.endswith("rglob") else os.path.join(directory, pattern)
-    pattern, is_recursive, root, descriptor = (*arguments, None, None)[:4]
+    text, is_recursive = os.fsdecode(arguments[0]), arguments[1]
+    root, descriptor = arguments[2:] or (None, None)  # Python 3.10 has added them.
     if descriptor is not None:
         return ""
-    text = os.fsdecode(pattern)
     return os.path.join(os.fsdecode(root or ""), text if is_recursive else text.replace("**", "*"))
