@@ -67,6 +67,7 @@ func TestPythonEmbeddingsMatchPlainPyTorch(t *testing.T) {
 		data, _, err := dataloader.Describe(t.Context(), worker.OpenFile, dataloader.Description{
 			Edition: edition.Newest, Label: "class", Categories: []string{"each(items)", "city"}, Normalize: "none",
 			Files: []dataloader.File{{Path: filepath.Join(dir, "data.csv")}}, Test: []dataloader.File{{Path: filepath.Join(dir, "test.csv")}},
+			Read: dataloader.ReadOptions{DuplicateFiles: dataloader.KeepDuplicates},
 		})
 		if err != nil {
 			t.Fatal(err)
