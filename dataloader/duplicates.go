@@ -18,11 +18,11 @@ import (
 	"github.com/weir-ml/weir/internal/humanize"
 )
 
-// This file finds the files of a table that are copies of others, such as a day that was downloaded twice or lies beside its
+// This file finds the files of a table that are copies of others, such as a day that was downloaded twice or is stored with its
 // own archive. Their records would count twice, and would be in both the training set and the test set.
 
 const (
-	// comparedBytes of a file's content tell nearly all different files apart.
+	// comparedBytes of a file's content distinguish nearly all different files.
 	comparedBytes = 64 << 10
 	// comparedFiles are read at once.
 	comparedFiles = 8

@@ -6,7 +6,7 @@ import (
 )
 
 // IndexRange has the lowest and the highest index of the features of a LibSVM file. Some tools count them from 0 and others
-// from 1, and a file does not say which.
+// from 1, and a file does not record which.
 type IndexRange struct {
 	First int `json:"first"`
 	Last  int `json:"last"`

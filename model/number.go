@@ -82,7 +82,7 @@ func ClassName(e edition.Edition, text string) string {
 	return cmp.Or(plain, text)
 }
 
-// hasExponent reports whether text ends like a float of C, Python or a spreadsheet, as in 1e+05. The sign tells it from a
+// hasExponent reports whether text ends like a float of C, Python or a spreadsheet, as in 1e+05. The sign distinguishes it from a
 // hexadecimal id. It runs for every field.
 func hasExponent(text string) bool {
 	n := len(text)

@@ -1,4 +1,4 @@
-"""Report the globs of a command, so that its agent can tell whether it has searched for data that was not uploaded.
+"""Report the globs of a command, so that its agent can determine whether it has searched for data that was not uploaded.
 
 sitecustomize imports this file in every interpreter of a step. So it imports little, not even weir, and runs on Python 3.8.
 """
