@@ -61,7 +61,7 @@ func TestReadRecordsNeverInventsRecords(t *testing.T) {
 			var got []string
 			warnings := ""
 			warn := func(note string) { warnings += note }
-			err := ReadRecordsWithNotes(t.Context(), openBytes([]byte(c.content)), c.file, columns, []string{"text", "pair"}, false, warn,
+			err := ReadRecords(t.Context(), openBytes([]byte(c.content)), c.file, columns, []string{"text", "pair"}, nil, false, warn,
 				func(fields []string, _ func(int, error) error) error {
 					got = append(got, strings.Join(fields, "|"))
 					return nil

@@ -37,8 +37,6 @@ const (
 // validateAssignment checks the settings for roles, stratification and folds.
 func (d Description) validateAssignment() error {
 	switch isLast := d.HoldOut == "last"; {
-	case (d.Weight != "" || d.Group != "" || d.Stratify || d.Folds != 0) && !d.Edition.Has(edition.Folds):
-		return fmt.Errorf("'weight', 'group', 'stratify' and 'folds' require Weir edition %d; upgrade all nodes", edition.Folds)
 	case !slices.Contains([]string{"", groupsTogether, groupsWithin, groupsIgnored}, d.GroupSplit):
 		return fmt.Errorf("unknown 'group_split' value %q (available: together, within, none)", d.GroupSplit)
 	case d.GroupSplit != "" && d.Group == "":

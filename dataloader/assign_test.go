@@ -293,7 +293,7 @@ func TestWeightFormulas(t *testing.T) {
 func TestOtherTablesNeedNoRoleColumns(t *testing.T) {
 	schema := model.Schema{Edition: edition.Newest, Features: []model.Feature{{Name: "x", Scale: 1}}, Label: "y", Classes: []string{"a", "b"}, Weight: "w", Group: "g"}
 	for content, want := range map[string]string{"x,y\n1,a\n": "", "x,y,w\n1,a,2\n": "w", "x,y,g,w\n1,a,u,2\n": "wg"} {
-		d, err := DescribeLike(t.Context(), openFile, []File{writeFile(t, "t.csv", content)}, schema)
+		d, err := DescribeLike(t.Context(), openFile, []File{writeFile(t, "t.csv", content)}, nil, schema)
 		if err != nil || d.Schema.Weight+d.Schema.Group != want {
 			t.Errorf("%q: weight %q, group %q, error %v", content, d.Schema.Weight, d.Schema.Group, err)
 		}

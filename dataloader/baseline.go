@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/model/drift"
 	"github.com/weir-ml/weir/model"
 )
@@ -20,7 +19,7 @@ type baselineSample struct {
 
 // sampleBaseline adds a block of training records.
 func (s *splitter) sampleBaseline(b *tabular.Block) {
-	if !s.Edition.Has(edition.DriftBaseline) || b.Rows == 0 {
+	if b.Rows == 0 {
 		return
 	}
 	sample := &s.baselineSample

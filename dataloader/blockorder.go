@@ -8,7 +8,7 @@ import (
 	"sort"
 	"sync"
 
-	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 )
 
 // Blocks locates the records of a large dataset in the blocks of its files. It depends only on the dataset, not on what a
@@ -30,7 +30,7 @@ type blockSpan struct {
 
 // Blocks returns the blocks of the dataset, or nil if it is small enough for a worker to hold.
 func (d Dataset) Blocks(ctx context.Context, open Opener) (*Blocks, error) {
-	if d.Decoding == nil || d.Stream != nil || !d.isLarge() || !d.Schema.Edition.Has(edition.BlockShuffle) {
+	if d.Decoding == nil || d.Stream != nil || !d.isLarge() || !d.Schema.Edition.Has(encoding.BlockShuffle) {
 		return nil, nil
 	}
 	b, err := d.locateBlocks(ctx, open)

@@ -7,14 +7,13 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/weir-ml/weir/internal/edition"
 	"golang.org/x/sync/errgroup"
 )
 
 // attachBlocks returns the files of a split with their cache, if they are large enough (D22). It then determines the features
 // from the first file that has a header.
 func (s *splitter) attachBlocks(ctx context.Context, open Opener, files []File) ([]File, error) {
-	s.canUseBlocks = s.Edition.Has(edition.DecodedBlocks) && len(s.raw) == 0 && !isRecordFormat(s.format)
+	s.canUseBlocks = len(s.raw) == 0 && !isRecordFormat(s.format)
 	var bytes int64
 	for _, f := range files {
 		bytes += f.Bytes
@@ -55,7 +54,7 @@ func (s *splitter) bindHeader(ctx context.Context, open Opener, f File) error {
 // by those digests, which a run does not record for the outputs of steps or the files of a registered dataset.
 func (d Description) Identified(ctx context.Context, open Opener) (Description, error) {
 	all := slices.Concat(d.Files, d.Test)
-	if d.Blocks == nil || !d.Edition.Has(edition.DecodedBlocks) || len(d.Text) > 0 || slices.ContainsFunc(all, File.IsRecord) {
+	if d.Blocks == nil || len(d.Text) > 0 || slices.ContainsFunc(all, File.IsRecord) {
 		return d, nil
 	}
 	var bytes int64

@@ -376,12 +376,8 @@ func Head(ctx context.Context, open Opener, d Dataset, n int) (model.Batch, erro
 // DescribeLike returns a dataset of all records in files, using the schema of a trained model. The files need not be
 // part of the model's split. It reads them once to count the records, and fails on any record that the model could not
 // accept. The result has the schema's weight and group only if the files have their columns.
-func DescribeLike(ctx context.Context, open Opener, files []File, schema model.Schema) (Dataset, error) {
-	return DescribeLikeWithHeader(ctx, open, files, nil, schema)
-}
-
-// DescribeLikeWithHeader is DescribeLike for files that need a Dataset.Header.
-func DescribeLikeWithHeader(ctx context.Context, open Opener, files []File, header []string, schema model.Schema) (Dataset, error) {
+// header is the Dataset.Header.
+func DescribeLike(ctx context.Context, open Opener, files []File, header []string, schema model.Schema) (Dataset, error) {
 	if len(files) == 0 {
 		return Dataset{}, errors.New("data: no files to read")
 	}

@@ -7,10 +7,11 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/model"
 )
 
-// classIndex maps label strings to class indexes. From edition.EqualValues on, a label matches the class with an equal
+// classIndex maps label strings to class indexes. From encoding.EqualValues on, a label matches the class with an equal
 // value (see model.PlainValue), or else the only class that differs from it in case alone.
 type classIndex struct {
 	byName      map[string]int32 // class names, and other spellings seen so far
@@ -29,7 +30,7 @@ func newClassIndex(e edition.Edition, names []string) *classIndex {
 	for i, name := range names {
 		index.byName[name] = int32(i)
 	}
-	if !e.Has(edition.EqualValues) {
+	if !e.Has(encoding.EqualValues) {
 		return index
 	}
 	index.byValue = make(map[string]int32, len(names))
@@ -79,7 +80,7 @@ func classNames(e edition.Edition, labels []string) (names []string, merged [][2
 	allIntegers := true
 	for _, text := range labels {
 		value := text
-		if e.Has(edition.EqualValues) {
+		if e.Has(encoding.EqualValues) {
 			value, text = model.PlainValue(text), model.DecodeText(text)
 		}
 		if index, found := indexes[value]; found {

@@ -12,7 +12,6 @@ import (
 	"github.com/weir-ml/weir/dataloader/internal/datatype"
 	"github.com/weir-ml/weir/dataloader/internal/jsonvalue"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
-	"github.com/weir-ml/weir/internal/edition"
 )
 
 // Copy reads columns of a Source for an Encoder, so that they keep their types and values as far as the output format
@@ -71,7 +70,7 @@ func (s Source) PlanCopy(ctx context.Context, open Opener, names []string, to st
 
 // planTyped plans the columns of the formats that have more than strings and numbers.
 func (s Source) planTyped(ctx context.Context, open Opener, columns []copiedColumn, target string) error {
-	if len(columns) == 0 || !s.rules().Edition.Has(edition.TypedCopies) {
+	if len(columns) == 0 {
 		return nil
 	}
 	format, err := s.Files[0].format()

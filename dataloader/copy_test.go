@@ -253,14 +253,6 @@ func TestJSONInputsOfAModelSurviveCSV(t *testing.T) {
 	}
 }
 
-func TestEarlierEditionsCopyListsAsStrings(t *testing.T) {
-	source, open := preparedSource(t, "jsonl", jsonColumn(`["a", "b"]`))
-	source.Edition = edition.TypedCopies - 1
-	if got, want := describeCopy(t, source, open), `string / "a|b"`; got != want {
-		t.Errorf("got %s, want %s", got, want)
-	}
-}
-
 // Whatever Weir copies from a file, a second copy has the same bytes.
 func FuzzCopy(f *testing.F) {
 	lines := jsonColumn(`[{"role": "user", "n": [1, 2.5]}, null]`, "[]", "null")

@@ -78,7 +78,7 @@ type Description struct {
 	// label. "robust" is "standard" after clipping extreme feature values; see winsorize.
 	Normalize string
 	// Holdout is the fraction of records in the test set, in (0, 1). Each record is assigned independently, so the
-	// actual fraction varies slightly. From edition 3 on, it may be 0.
+	// actual fraction varies slightly. It may be 0.
 	Holdout float64
 	// Validation is the fraction of records in a validation set, which evaluates the model during training; 0 means
 	// none. These records come from the training set, so the test set does not change.
@@ -114,7 +114,7 @@ type Description struct {
 	// Coarse, if not nil, is called for each feature or numeric label that loses precision as a float32, because its values
 	// are large and close together. step is the spacing of float32 values at that magnitude.
 	Coarse func(column string, step float64)
-	// ConstantLabel, if not nil, is called if the label has a single value. Before edition 3, that is an error.
+	// ConstantLabel, if not nil, is called if the label has a single value.
 	ConstantLabel func()
 	// Outlier, if not nil, is called for each feature or numeric label that has an outlier.
 	Outlier func(column string, o Outlier)
@@ -147,8 +147,6 @@ func (d Description) validate() error {
 		return fmt.Errorf("unknown 'holdout_rows' value %q (available: random, last)", d.HoldOut)
 	case d.Threshold != nil && d.Predict == "number":
 		return errors.New("'threshold' turns the label into classes, which conflicts with 'predict: number'; remove one of them")
-	case d.Normalize == normalizeRobust && !d.Edition.Has(edition.RobustScaling):
-		return fmt.Errorf("'normalize: robust' requires Weir edition %d; upgrade all nodes, or use 'normalize: standard'", edition.RobustScaling)
 	case !slices.Contains([]string{"", normalizeStandard, normalizeTogether, normalizeRobust, "none"}, d.Normalize):
 		return fmt.Errorf("unknown 'normalize' value %q (available: standard, together, none, robust)", d.Normalize)
 	}
@@ -157,7 +155,7 @@ func (d Description) validate() error {
 
 // hasNoTest reports whether the test set is intentionally empty.
 func (d Description) hasNoTest() bool {
-	return len(d.Test) == 0 && d.Folds == 0 && d.Holdout == 0 && d.Edition.Has(edition.IncrementalData)
+	return len(d.Test) == 0 && d.Folds == 0 && d.Holdout == 0
 }
 
 // holdout returns the fraction of the records in Files that belongs to the test set.
@@ -189,7 +187,7 @@ func Describe(ctx context.Context, open Opener, d Description) (train, test Data
 // Divide reads the files, validates every record, and returns the training, test and validation sets. It keeps no
 // records in memory. Errors name the file, the line or row, and the column.
 func Divide(ctx context.Context, open Opener, d Description) (_ Parts, err error) {
-	if d.Edition.Has(edition.ListPooling) && len(d.Files) > 0 {
+	if len(d.Files) > 0 {
 		if d.Categories, err = d.resolveCategories(ctx, open); err != nil {
 			return Parts{}, err
 		}
@@ -221,7 +219,7 @@ func openSplitter(ctx context.Context, open Opener, d Description, numericLabels
 		return nil, err
 	}
 	categories, err := model.Schema{Edition: d.Edition, Zone: d.Zone}.ParseCategories(d.Categories)
-	if err = cmp.Or(err, checkElapsed(categories, d.Edition)); err != nil {
+	if err = cmp.Or(err, checkElapsed(categories)); err != nil {
 		return nil, err
 	}
 	files, err := d.orderedFiles()

@@ -158,7 +158,7 @@ func TestExcludingRemovesRecordsFromSetsAndTables(t *testing.T) {
 	files := new(memoryFiles)
 	d := clickDays(files, 0, 1)
 	parts := downsampledParts(t, files, d)
-	table, err := DescribeLike(t.Context(), files.open, d.Files, parts.Train.Schema)
+	table, err := DescribeLike(t.Context(), files.open, d.Files, nil, parts.Train.Schema)
 	if err != nil {
 		t.Fatal(err)
 	}

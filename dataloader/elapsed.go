@@ -25,12 +25,9 @@ func newElapsedColumns(categories []model.Category) (columns []elapsedColumn) {
 }
 
 // checkElapsed returns an error if the categories have elapsed times that cannot become features.
-func checkElapsed(categories []model.Category, e edition.Edition) error {
+func checkElapsed(categories []model.Category) error {
 	columns := model.ElapsedColumns(categories)
 	for i, name := range columns {
-		if !e.Has(edition.ElapsedTime) {
-			return fmt.Errorf("elapsed(%s) requires Weir edition %d; upgrade all nodes", name, edition.ElapsedTime)
-		}
 		if slices.Contains(columns[:i], name) {
 			return fmt.Errorf("elapsed(%s) is listed twice; remove one from 'categories'", name)
 		}

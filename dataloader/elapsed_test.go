@@ -101,18 +101,14 @@ func TestElapsedIsTheSameInTrainingAndPrediction(t *testing.T) {
 }
 
 func TestElapsedRejectsOtherUses(t *testing.T) {
-	for want, c := range map[string]struct {
-		edition    edition.Edition
-		categories []string
-	}{
-		"requires Weir edition 4": {edition.Third, []string{"elapsed(t)"}},
-		"feature cross":           {edition.Newest, []string{"elapsed(t) * hour(t)"}},
-		"a list":                  {edition.Newest, []string{"elapsed(each(t))"}},
-		"listed twice":            {edition.Newest, []string{"elapsed(t)", "elapsed(t, YMD)"}},
+	for want, categories := range map[string][]string{
+		"feature cross": {"elapsed(t) * hour(t)"},
+		"a list":        {"elapsed(each(t))"},
+		"listed twice":  {"elapsed(t)", "elapsed(t, YMD)"},
 	} {
-		_, err := describeElapsed(t, "a.csv", "t,y\n2024-01-05,1\n2024-01-06,2\n", c.edition, c.categories...)
+		_, err := describeElapsed(t, "a.csv", "t,y\n2024-01-05,1\n2024-01-06,2\n", edition.Newest, categories...)
 		if err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v: got %v, want an error with %q", c.categories, err, want)
+			t.Errorf("%v: got %v, want an error with %q", categories, err, want)
 		}
 	}
 }

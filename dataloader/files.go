@@ -8,13 +8,14 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 )
 
 // sortFiles returns the files in the order in which their records are numbered.
 func sortFiles(files []File, e edition.Edition) ([]File, error) {
 	files = slices.Clone(files)
 	slices.SortFunc(files, func(a, b File) int {
-		if e.Has(edition.NumbersInNames) {
+		if e.Has(encoding.NumbersInNames) {
 			if order := compareNames(a.Path, b.Path); order != 0 {
 				return order
 			}

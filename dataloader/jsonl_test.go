@@ -38,7 +38,7 @@ func TestFieldCaseMismatchIsRejected(t *testing.T) {
 		`{"city": "Oslo", "City": 7, "size": null}`:            "",
 		`{"city": "Oslo"}` + "\n" + `{"City": "Rome"}`:         `a.jsonl:2: the record has no column "city", and names are case-sensitive; rename "City" to "city"`,
 	} {
-		err := ReadRecords(t.Context(), openBytes([]byte(content)), "a.jsonl", []string{"city", "size"}, false, func([]string, func(int, error) error) error { return nil })
+		err := ReadRecords(t.Context(), openBytes([]byte(content)), "a.jsonl", []string{"city", "size"}, nil, nil, false, func(string) {}, func([]string, func(int, error) error) error { return nil })
 		if (err == nil && want != "") || (err != nil && err.Error() != want) {
 			t.Errorf("%s: %v, want %q", content, err, want)
 		}
@@ -49,7 +49,7 @@ func TestFieldCaseMismatchIsRejected(t *testing.T) {
 func TestJSONNaNIsMissing(t *testing.T) {
 	content := `{"x": NaN, "n": 1}` + "\n" + `{"x": -Infinity, "n": 2}` + "\n" + `{"x": [NaN, 1.5], "n": 3}`
 	var got []string
-	err := ReadRecords(t.Context(), openBytes([]byte(content)), "a.jsonl", []string{"x", "n"}, false, func(fields []string, _ func(int, error) error) error {
+	err := ReadRecords(t.Context(), openBytes([]byte(content)), "a.jsonl", []string{"x", "n"}, nil, nil, false, func(string) {}, func(fields []string, _ func(int, error) error) error {
 		got = append(got, strings.Join(fields, " "))
 		return nil
 	})

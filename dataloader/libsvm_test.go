@@ -94,7 +94,7 @@ func TestLibSVMRejectsZeroBasedInputForOneBasedModel(t *testing.T) {
 	for content, want := range map[string]string{
 		"1:5 7:1\n": "", "1 2:5\n": "", "1 1:5\n1 0:5 1:1\n": "a.svm:2: feature indexes must start at 1, but this record has feature 0",
 	} {
-		err := ReadRecords(t.Context(), openBytes([]byte(content)), "a.svm", []string{"f1", "f2"}, false, func([]string, func(int, error) error) error { return nil })
+		err := ReadRecords(t.Context(), openBytes([]byte(content)), "a.svm", []string{"f1", "f2"}, nil, nil, false, func(string) {}, func([]string, func(int, error) error) error { return nil })
 		if (err == nil && want != "") || (err != nil && (want == "" || !strings.HasPrefix(err.Error(), want))) {
 			t.Errorf("%q: %v, want %q", content, err, want)
 		}

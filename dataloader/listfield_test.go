@@ -32,7 +32,7 @@ func TestListFieldsSurviveEveryTableFormat(t *testing.T) {
 			t.Fatal(err)
 		}
 		var got []string
-		err = ReadRecordsWithJSON(t.Context(), openBytes(append(content, end...)), name, names, names, names, false, func(string) {},
+		err = ReadRecords(t.Context(), openBytes(append(content, end...)), name, names, names, names, false, func(string) {},
 			func(fields []string, _ func(int, error) error) error {
 				got = append(got, strings.ReplaceAll(strings.Join(fields, "|"), " ", ""))
 				return nil

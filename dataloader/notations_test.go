@@ -243,7 +243,7 @@ func TestShiftedLibSVMIndexesAreRejectedByEveryReader(t *testing.T) {
 		errs := make(map[string]error)
 		_, errs["by name"] = readByName(t, p, test.Path)
 		_, errs["table"] = readSource(t, Source{Files: files}, p.Inputs...)
-		_, errs["dataset"] = DescribeLikeWithHeader(t.Context(), openFile, files, nil, data.Schema)
+		_, errs["dataset"] = DescribeLike(t.Context(), openFile, files, nil, data.Schema)
 		d.Test = []File{test}
 		_, errs["split"] = splitPrepared(t, Preparation{}, d, data.Files...)
 		for reader, err := range errs {

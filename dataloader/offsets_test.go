@@ -54,7 +54,7 @@ func TestLocalTimesAreRejectedAfterTrainingOnOffsets(t *testing.T) {
 					return
 				}
 				mustOpen(t, openFile, parts.Train)
-				_, err = DescribeLike(t.Context(), openFile, []File{writeFile(t, "local.csv", timesCSV(""))}, parts.Train.Schema)
+				_, err = DescribeLike(t.Context(), openFile, []File{writeFile(t, "local.csv", timesCSV(""))}, nil, parts.Train.Schema)
 				if (err != nil) != (c.read != "") || !strings.Contains(fmt.Sprint(err), c.read) {
 					t.Errorf("local times: got %v, want %q", err, c.read)
 				}

@@ -18,6 +18,7 @@ import (
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
 	"github.com/weir-ml/weir/dataloader/internal/xlsx"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/internal/humanize"
 )
 
@@ -94,7 +95,7 @@ func (in *input) openCSV(p payload) (tabular.Reader, error) {
 }
 
 func (in *input) openJSON(p payload) (tabular.Reader, error) {
-	if hasExtension(p.name, ".json") || (in.Edition.Has(edition.SniffedFiles) && jsonl.ArrayStart.Match(p.head)) {
+	if hasExtension(p.name, ".json") || (in.Edition.Has(encoding.SniffedFiles) && jsonl.ArrayStart.Match(p.head)) {
 		return inBlocks(jsonl.NewArrayReader(p.name, in.text(p)), nil)
 	}
 	return inBlocks(jsonl.NewReader(p.name, in.lines(p)), nil)

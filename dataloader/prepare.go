@@ -39,14 +39,14 @@ type Preparation struct {
 
 func (p Preparation) edition() edition.Edition { return cmp.Or(p.Edition, edition.Newest) }
 
-// rules returns the rules for sampling a file. The editions before 8 sample as that one does.
+// rules returns the rules for sampling a file. Editions before the last release sample as that one does.
 func (p Preparation) rules() tabular.Rules {
-	return tabular.Rules{Edition: max(p.edition(), edition.StatedFormats), GivenHeader: p.Header}
+	return tabular.Rules{Edition: max(p.edition(), edition.Released), GivenHeader: p.Header}
 }
 
 // Prepare samples the start of each file and returns the files, in reading order, with the options that they need: title
 // rows, number format, sheet, and the columns that only later files have. The notes report what was inferred or is
-// ambiguous, once for each kind. It implements edition.SniffedFiles.
+// ambiguous, once for each kind. It implements encoding.SniffedFiles.
 func (p Preparation) Prepare(ctx context.Context, open Opener, files []File) (_ []File, notes []string, err error) {
 	files, _, notes, err = p.PrepareWithHeader(ctx, open, files)
 	return files, notes, err

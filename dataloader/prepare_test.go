@@ -30,7 +30,7 @@ func FuzzInspect(f *testing.F) {
 func TestReadRecordsInfersInOnePass(t *testing.T) {
 	var got, notes []string
 	file := writeFile(t, "a.csv", "Rents\n\ncity;area\nBonn;44,8\n")
-	err := ReadRecordsWithNotes(t.Context(), openFile, file.Path, []string{"area"}, nil, false, func(note string) { notes = append(notes, note) },
+	err := ReadRecords(t.Context(), openFile, file.Path, []string{"area"}, nil, nil, false, func(note string) { notes = append(notes, note) },
 		func(fields []string, _ func(int, error) error) error { got = append(got, fields...); return nil })
 	if err != nil || !slices.Equal(got, []string{"44.8"}) || len(notes) != 2 || strings.Contains(notes[1], "set read") {
 		t.Errorf("got %q with notes %q, error %v", got, notes, err)
@@ -110,7 +110,7 @@ func TestReadRecordsKeepsVerbatimColumns(t *testing.T) {
 		want := map[string]string{"points.csv": "1,234.50", "commas.csv": "1,5", "a.jsonl": " 1,5 "}[name]
 		var got []string
 		var notes string
-		err := ReadRecordsWithNotes(t.Context(), openFile, writeFile(t, name, content).Path, []string{"note", "x"}, []string{"note"}, false,
+		err := ReadRecords(t.Context(), openFile, writeFile(t, name, content).Path, []string{"note", "x"}, []string{"note"}, nil, false,
 			func(note string) { notes += note },
 			func(fields []string, _ func(int, error) error) error { got = append(got, fields...); return nil })
 		if err != nil || !slices.Equal(got, []string{want, "1000.5"}) || strings.Contains(notes, "note") {

@@ -12,7 +12,6 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -136,9 +135,6 @@ func (d Description) rawColumns(format string, categories []model.Category) (col
 		case !slices.Contains(d.Text[:i], name):
 			columns = append(columns, model.RawColumn{Name: name, Kind: model.KindRawText})
 		}
-	}
-	if len(columns) > 0 && !d.Edition.Has(edition.RawRecords) {
-		return nil, fmt.Errorf("raw text and files require Weir edition %d; upgrade all nodes", edition.RawRecords)
 	}
 	return columns, nil
 }

@@ -265,7 +265,7 @@ func TestRequestLogHoldsJSONText(t *testing.T) {
 		content := string(section)
 		end, endErr := encoder.End()
 		path := filepath.Join(writeTree(t, map[string]string{"a.parquet": content + string(end)}), "a.parquet")
-		d, err := dataloader.DescribeLike(t.Context(), source.Open, []dataloader.File{{Path: path}}, schema)
+		d, err := dataloader.DescribeLike(t.Context(), source.Open, []dataloader.File{{Path: path}}, nil, schema)
 		if err := errors.Join(addErr, sectionErr, endErr, err); err != nil {
 			t.Fatal(err)
 		}

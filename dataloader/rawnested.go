@@ -10,13 +10,12 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 )
 
 // findNested gives model.KindJSON to each text column that has a list or an object in any record of the files.
 func (s *splitter) findNested(ctx context.Context, open Opener, files []File, format string) error {
-	if !s.Edition.Has(edition.NestedRecords) || !slices.Contains([]string{formatJSON, formatParquet, formatZip}, format) {
+	if !slices.Contains([]string{formatJSON, formatParquet, formatZip}, format) {
 		return nil
 	}
 	for _, f := range files {

@@ -66,22 +66,10 @@ func ReadTexts(ctx context.Context, open Opener, d Dataset, columns []string, vi
 // file names none of the columns, the file has no header and exactly these columns. A file name without a known
 // extension means CSV. It is an error if no record of a JSON file has one of the columns, or if one column is requested from
 // a CSV file with several others. wrapError prefixes an error with the position of a field.
-func ReadRecords(
-	ctx context.Context, open Opener, path string, columns []string, bare bool, visit func(fields []string, wrapError func(field int, err error) error) error,
-) error {
-	return ReadRecordsWithNotes(ctx, open, path, columns, nil, bare, func(string) {}, visit)
-}
-
-// ReadRecordsWithNotes is like ReadRecords, and passes to note what it infers about the file, as Preparation.Prepare
-// does. The values of the columns in verbatim are returned as they are written.
-func ReadRecordsWithNotes(ctx context.Context, open Opener, path string, columns, verbatim []string, bare bool, note func(string),
-	visit func(fields []string, wrapError func(field int, err error) error) error,
-) error {
-	return ReadRecordsWithJSON(ctx, open, path, columns, verbatim, nil, bare, note, visit)
-}
-
-// ReadRecordsWithJSON is like ReadRecordsWithNotes, and returns the columns in asJSON as JSON text; see Source.JSON.
-func ReadRecordsWithJSON(ctx context.Context, open Opener, path string, columns, verbatim, asJSON []string, bare bool, note func(string),
+//
+// note receives what is inferred about the file. The columns in verbatim are returned as they are written, and those in asJSON
+// as JSON text; see Source.JSON.
+func ReadRecords(ctx context.Context, open Opener, path string, columns, verbatim, asJSON []string, bare bool, note func(string),
 	visit func(fields []string, wrapError func(field int, err error) error) error,
 ) error {
 	r := tabular.Rules{Edition: edition.Newest, Requested: columns, Note: note, Verbatim: verbatim, JSON: asJSON, KeepsBlankRows: true}
@@ -98,7 +86,7 @@ func ReadRecordsWithJSON(ctx context.Context, open Opener, path string, columns,
 	return presence.finish(note)
 }
 
-// ReadRecords is like ReadRecordsWithJSON for a file that is read with the settings of p. p.Inputs are the columns to read.
+// ReadRecords is like the function ReadRecords for a file that is read with the settings of p. p.Inputs are the columns to read.
 func (p Preparation) ReadRecords(ctx context.Context, open Opener, path string, asJSON []string, note func(string),
 	visit func(fields []string, wrapError func(field int, err error) error) error,
 ) error {

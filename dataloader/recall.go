@@ -21,7 +21,7 @@ import (
 func (s *splitter) readSettings() *model.ReadSettings {
 	o, ignoresZero := s.Read, s.Edition.Has(edition.CheckedIndexes) && s.ignoresFeatureZero()
 	o.DuplicateFiles = "" // It describes one table, not how such files are written.
-	if !s.Edition.Has(edition.RecordedReading) || (s.Header == nil && o == ReadOptions{} && !ignoresZero) {
+	if (s.Header == nil && o == ReadOptions{} && !ignoresZero) {
 		return nil
 	}
 	labels := s.Labels

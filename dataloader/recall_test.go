@@ -16,10 +16,9 @@ func TestOnlyNewEditionsRecordReadSettings(t *testing.T) {
 		description Description
 		want        *model.ReadSettings
 	}{
-		{Description{Edition: edition.RecordedReading - 1, Label: "y", Header: header}, nil},
-		{Description{Edition: edition.RecordedReading, Label: "y"}, nil},
-		{Description{Edition: edition.RecordedReading, Label: "y", Header: header}, &model.ReadSettings{Header: header, Labels: []string{"y"}}},
-		{Description{Edition: edition.RecordedReading, Read: ReadOptions{Format: "tsv"}}, &model.ReadSettings{Format: "tsv"}},
+		{Description{Edition: edition.Newest, Label: "y"}, nil},
+		{Description{Edition: edition.Newest, Label: "y", Header: header}, &model.ReadSettings{Header: header, Labels: []string{"y"}}},
+		{Description{Edition: edition.Newest, Read: ReadOptions{Format: "tsv"}}, &model.ReadSettings{Format: "tsv"}},
 	} {
 		if got := (&splitter{Description: c.description}).readSettings(); !reflect.DeepEqual(got, c.want) {
 			t.Errorf("edition %d: got %+v, want %+v", c.description.Edition, got, c.want)

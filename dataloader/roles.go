@@ -12,7 +12,6 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/text/formula"
 	"github.com/weir-ml/weir/model"
 )
@@ -31,7 +30,7 @@ func (d Dataset) WithSchema(schema model.Schema) Dataset {
 
 // parseWeight parses the formula of Schema.Weight.
 func parseWeight(text string) (*formula.Formula, error) {
-	f, err := formula.ParseNumberIn(edition.ColumnRoles, text)
+	f, err := formula.ParseNumber(text)
 	if err == nil && f.IsAggregate() {
 		err = errors.New("a weight is computed from one record, so it cannot use aggregates")
 	}

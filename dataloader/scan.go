@@ -13,7 +13,6 @@ import (
 
 	"github.com/weir-ml/weir/dataloader/internal/format/parquet"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
-	"github.com/weir-ml/weir/internal/edition"
 )
 
 // Opener opens an input file. The caller supplies it, so that this package performs no I/O itself; package source
@@ -126,9 +125,6 @@ func (in *input) newReader() (tabular.Reader, error) {
 	}
 	if err != nil {
 		return nil, err
-	}
-	if in.options.DurationUnits != nil && !in.Edition.Has(edition.DurationUnits) {
-		return nil, fmt.Errorf("%s: its durations have another unit than those of other files; write all files in one unit", in.path)
 	}
 	l := r.Columns()
 	l.DurationUnits = in.options.DurationUnits

@@ -14,6 +14,7 @@ import (
 	"github.com/weir-ml/weir/dataloader/internal/format/parquet"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -75,13 +76,13 @@ func NewSource(files []File, header, missingValues []string) (Source, error) {
 }
 
 func (s Source) rules() tabular.Rules {
-	rules := tabular.Rules{Edition: max(cmp.Or(s.Edition, edition.Newest), edition.Tables), GivenHeader: s.Header, MissingValues: s.MissingValues}
+	rules := tabular.Rules{Edition: max(cmp.Or(s.Edition, edition.Newest), encoding.MissingMarkers), GivenHeader: s.Header, MissingValues: s.MissingValues}
 	rules.KeepsBlankRows = true
 	if s.dataset != nil { // Records must be numbered as the split numbered them.
 		rules = s.dataset.rules()
 	}
 	rules.Exact, rules.JSON, rules.ToParquet = true, s.JSON, s.toParquet
-	rules.NestedAsJSON = s.NestedAsJSON && rules.Edition.Has(edition.TypedCopies)
+	rules.NestedAsJSON = s.NestedAsJSON
 	return rules
 }
 

@@ -134,9 +134,7 @@ func (s *splitter) readFiles(ctx context.Context, open Opener, all []File, numTr
 		if all[i], err = scan(ctx, open, all[i], s.rules(), s.bindLayout, s.add); err != nil {
 			return err
 		}
-		if s.Edition.Has(edition.ChainedJobs) {
-			all[i].Records = s.records - prevRecords
-		}
+		all[i].Records = s.records - prevRecords
 		if s.file == nil && s.Empty != nil && !s.numericLabels {
 			s.Empty(all[i].Path)
 		}
@@ -285,8 +283,6 @@ func (s *splitter) check() error {
 		return errAllEmpty(s.Files[0].Path)
 	case s.records == 0:
 		return errNoRecords(s.badRecords, s.Files[0].Path)
-	case s.hasConstantLabel() && !s.Edition.Has(edition.IncrementalData):
-		return fmt.Errorf("column %q has the same value in all %d records, so there is nothing to learn", s.Label, s.records)
 	case s.Validation > 0 && s.validationRecords == 0:
 		return fmt.Errorf("%d records are too few for 'validation: %v'; the validation set would be empty", s.records, s.Validation)
 	case len(s.Test) > 0 && (s.trainRecords == 0 || s.trainRecords+s.validationRecords == s.records):
@@ -336,7 +332,7 @@ func (s *splitter) schema() model.Schema {
 	default:
 		schema.Classes = s.classNames
 	}
-	if s.Edition.Has(edition.InformedStart) && !schema.IsNumber() {
+	if !schema.IsNumber() {
 		schema.ClassRecords = s.classRecords()
 	}
 	if s.Edition.Has(edition.PositiveClasses) && s.Classes == nil && s.Threshold == nil {

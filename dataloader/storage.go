@@ -13,7 +13,6 @@ import (
 	"github.com/weir-ml/weir/dataloader/internal/format/parquet"
 	"github.com/weir-ml/weir/dataloader/internal/jsonvalue"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -23,9 +22,6 @@ func (s Source) Fields(ctx context.Context, open Opener, columns []string) ([]Fi
 		return s.declaredFields(ctx, open, columns)
 	}
 	inferrers := make([]storageInferrer, len(columns))
-	for i := range inferrers {
-		inferrers[i].printedFloats = s.rules().Edition.Has(edition.PrintedFloats)
-	}
 	markers := s.Markers()
 	var reader tabular.Reader
 	hasStrings := make([]bool, len(columns))
@@ -61,8 +57,6 @@ func (s Source) Fields(ctx context.Context, open Opener, columns []string) ([]Fi
 
 // storageInferrer finds the narrowest storage type that preserves all values of a column exactly.
 type storageInferrer struct {
-	printedFloats bool // see edition.PrintedFloats
-
 	values     int
 	noQuantity bool // Some value is not a number. The other flags each rule out one storage type.
 	noInteger  bool
@@ -96,7 +90,7 @@ func (inf *storageInferrer) add(text string, markers *model.Markers) {
 	inf.noDecimal = inf.noDecimal || decimals != inf.decimals || intDigits+decimals > 18
 	endsInZero := decimals > 0 && text[len(text)-1] == '0'
 	if !inf.noNumber && (endsInZero || intDigits+decimals > 15) {
-		inf.noNumber = !inf.printedFloats || !isPrintedFloat(text)
+		inf.noNumber = !isPrintedFloat(text)
 	}
 }
 

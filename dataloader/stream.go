@@ -18,13 +18,8 @@ type Stream struct {
 	Format string `json:"format,omitempty"`
 }
 
-// Check decodes a file with the schema of d, and returns its numbers of valid and invalid records. If it succeeds, Open
-// accepts the file. It allows d.BadRecords invalid records.
-func (d Dataset) Check(ctx context.Context, open Opener, f File) (valid, invalid int, err error) {
-	return d.HashRecords(ctx, open, f, func(uint64) {})
-}
-
-// HashRecords is like Check, but also passes a hash of each valid record to visit. The hash covers the values that the
+// HashRecords decodes a file with the schema of d, and returns its numbers of valid and invalid records. If it succeeds, Open
+// accepts the file. It allows d.BadRecords invalid records, and passes a hash of each valid one to visit. The hash covers the values that the
 // schema reads, so it does not depend on the file's format or on the order of its columns. If the schema has raw columns,
 // which are not decoded, visit is not called.
 func (d Dataset) HashRecords(ctx context.Context, open Opener, f File, visit func(hash uint64)) (valid, invalid int, err error) {

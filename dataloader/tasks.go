@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -16,9 +15,6 @@ import (
 func (d Description) withTasks() (Description, error) {
 	if d.Labels == nil {
 		return d, nil
-	}
-	if !d.Edition.Has(edition.SeveralLabels) {
-		return d, fmt.Errorf("label: several labels require Weir edition %d; upgrade all nodes", edition.SeveralLabels)
 	}
 	if d.Classes != nil || d.Threshold != nil || d.Stratify {
 		return d, errors.New("'classes', 'threshold' and 'stratify' apply to one label, but 'label' lists several; remove them")

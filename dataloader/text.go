@@ -9,6 +9,7 @@ import (
 
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/internal/text/textfile"
 )
 
@@ -23,7 +24,7 @@ func (in *input) text(p payload) io.Reader {
 
 // lines is text for the formats with one record per line, which the first edition reads as they are.
 func (in *input) lines(p payload) io.Reader {
-	if !in.Edition.Has(edition.LooseText) {
+	if !in.Edition.Has(encoding.LooseText) {
 		return p.content
 	}
 	return in.text(p)

@@ -108,7 +108,7 @@ func TestReadRecordsFindsVectorElements(t *testing.T) {
 	}
 	for name, content := range map[string][]byte{"a.jsonl": lines.Bytes(), "a.parquet": columns.Bytes()} {
 		var got []string
-		err := ReadRecords(t.Context(), openBytes(content), name, []string{"v2", "n", "v0", "v1"}, false, func(fields []string, _ func(int, error) error) error {
+		err := ReadRecords(t.Context(), openBytes(content), name, []string{"v2", "n", "v0", "v1"}, nil, nil, false, func(string) {}, func(fields []string, _ func(int, error) error) error {
 			got = append(got, strings.Join(fields, " "))
 			return nil
 		})

@@ -5,7 +5,6 @@ import (
 	"math"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel"
 )
 
@@ -18,8 +17,7 @@ import (
 // like a gradient. The servers update them by a separate rule; see Model.NumAverages.
 type batchNorm struct {
 	inputs, channels int
-	unbiased         bool // see edition.UnbiasedVariance
-	bias, weight     int  // indices into Model.tensors, as are mean and variance
+	bias, weight     int // indices into Model.tensors, as are mean and variance
 	mean, variance   int
 }
 
@@ -83,7 +81,7 @@ func (l *batchNorm) backward(p *pass, grad, delta, inputGrad []float32) {
 	variance := p.scratch[1][c:][:c]
 	invStd := p.scratch[1][2*c:][:c]
 	l.addAverageGradient(p, grad, l.mean, mean)
-	if n := len(p.in) / c; l.unbiased && n > 1 {
+	if n := len(p.in) / c; n > 1 {
 		kernel.Scale(float32(n)/float32(n-1), variance)
 	}
 	l.addAverageGradient(p, grad, l.variance, variance)
@@ -126,7 +124,7 @@ func (l *batchNorm) addAverageGradient(p *pass, grad []float32, averages int, ba
 
 // addBatchNorm appends a batch normalization layer. addAverages adds its running averages later.
 func (m *Model) addBatchNorm(name string, inputs int, shape image) error {
-	l := &batchNorm{inputs: inputs, channels: inputs, unbiased: m.edition.Has(edition.UnbiasedVariance)}
+	l := &batchNorm{inputs: inputs, channels: inputs}
 	if shape != (image{}) {
 		l.channels = shape.channels
 	}

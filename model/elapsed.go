@@ -6,8 +6,6 @@ import (
 	"math"
 	"slices"
 	"time"
-
-	"github.com/weir-ml/weir/internal/edition"
 )
 
 // The category elapsed(date) gives a model the time itself. Its key only marks whether the time is missing. The time
@@ -59,9 +57,6 @@ func (s Schema) checkElapsed(spec Spec) error {
 	}
 	if spec.Program != nil || spec.Catalog != nil {
 		return errors.New("model: elapsed() works only with built-in models without a catalog; remove it from 'categories' in the split step")
-	}
-	if !s.Edition.Has(edition.ElapsedTime) {
-		return fmt.Errorf("model: elapsed() requires Weir edition %d", edition.ElapsedTime)
 	}
 	categories, err := ParseCategories(s.Categories)
 	if err != nil {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/internal/kernel"
 )
 
@@ -173,7 +173,7 @@ func (s Schema) Reading(embeddings []Embedding) Schema {
 	for i := range categories {
 		if used[i] {
 			values = append(values, s.Categories[i])
-			s.ListGaps = s.ListGaps || (categories[i].IsList() && s.Edition.Has(edition.ListGaps))
+			s.ListGaps = s.ListGaps || (categories[i].IsList() && s.Edition.Has(encoding.ListGaps))
 		}
 	}
 	s.Categories = values

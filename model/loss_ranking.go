@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/internal/kernel"
 )
 
@@ -72,7 +72,7 @@ func (s Spec) groupIsColumn(schema Schema) bool {
 	isInput := s.Program == nil && !schema.IsNumber() && slices.ContainsFunc(schema.Categories, func(text string) bool {
 		return strings.TrimSpace(text) == strings.TrimSpace(s.Group)
 	})
-	return s.Group != "" && schema.Edition.Has(edition.RankingMetrics) && !isInput && !strings.ContainsAny(s.Group, "(*")
+	return s.Group != "" && schema.Edition.Has(encoding.RankingMetrics) && !isInput && !strings.ContainsAny(s.Group, "(*")
 }
 
 // GroupColumn returns the Schema.Group with which the model's data must be read. This is dataGroup if it is set.

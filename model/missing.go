@@ -6,6 +6,7 @@ import (
 	"strconv"
 
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/internal/text/canonical"
 	"github.com/weir-ml/weir/internal/text/datetime"
 )
@@ -14,7 +15,7 @@ import (
 // use the same list. The zero value has no markers.
 type Markers struct {
 	useDefaults bool // use the default markers
-	extended    bool // see edition.MoreMarkers
+	extended    bool // see encoding.MoreMarkers
 	// custom replaces the default markers and is in PlainValue form. numbers holds its numeric entries.
 	custom  []string
 	numbers []float32
@@ -26,7 +27,7 @@ func (s Schema) Markers() Markers { return NewMarkers(s.Edition, s.MissingValues
 // NewMarkers returns the custom markers, or the edition's defaults if custom is nil.
 func NewMarkers(e edition.Edition, custom []string) Markers {
 	if custom == nil {
-		return Markers{useDefaults: e.Has(edition.MissingMarkers), extended: e.Has(edition.MoreMarkers)}
+		return Markers{useDefaults: e.Has(encoding.MissingMarkers), extended: e.Has(encoding.MoreMarkers)}
 	}
 	m := Markers{custom: make([]string, len(custom))}
 	for i, marker := range custom {

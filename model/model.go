@@ -170,9 +170,7 @@ func New(spec Spec, schema Schema) (*Model, error) {
 	if err := m.addDense("output", inputs, m.outputs, none); err != nil {
 		return nil, err
 	}
-	if m.edition.Has(edition.InformedStart) {
-		m.initOutputLayer(spec, schema)
-	}
+	m.initOutputLayer(spec, schema)
 	if err := m.addAverages(); err != nil {
 		return nil, err
 	}

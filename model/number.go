@@ -8,13 +8,14 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 )
 
 // A categorical column may hold numbers, in files and in requests. These functions define their string form, so that a
 // value maps to the same category in every format.
 
 // DecimalText returns the canonical string of a decimal literal. exact preserves all its digits; see
-// edition.EqualValues.
+// encoding.EqualValues.
 func DecimalText(number string, exact bool) string {
 	switch {
 	case exact && !strings.ContainsAny(number, "eE"):
@@ -40,7 +41,7 @@ func AppendFloat(b []byte, x float64, bits int) []byte {
 // CheckDecimalName returns an error if text is a fraction and the edition does not support fractions as categorical
 // values.
 func CheckDecimalName(e edition.Edition, text string) error {
-	if strings.Contains(text, ".") && !e.Has(edition.EqualValues) {
+	if strings.Contains(text, ".") && !e.Has(encoding.EqualValues) {
 		return errFraction(text)
 	}
 	return nil
@@ -56,7 +57,7 @@ func CheckFloatName(e edition.Edition, x float64, bits int) error {
 	switch {
 	case math.IsNaN(x): // a missing value
 		return nil
-	case x != math.Trunc(x) && !e.Has(edition.EqualValues):
+	case x != math.Trunc(x) && !e.Has(encoding.EqualValues):
 		return errFraction(strconv.FormatFloat(x, 'g', -1, bits))
 	case math.Abs(x) > maxExact:
 		return fmt.Errorf("%g cannot be a categorical value, because floats of this magnitude lose precision; store the column as integers or strings", x)

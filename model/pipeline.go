@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-
-	"github.com/weir-ml/weir/internal/edition"
 )
 
 // In a pipeline of a built-in model, each shard is one stage: a range of consecutive layers. A batch is cut into
@@ -99,7 +97,7 @@ func (m *Model) pipeline(ws *Workspace, parts int, params []float32, b Batch, gr
 		ws.parts = append(ws.parts, &Workspace{})
 	}
 	// The losses of the micro-batches add up to other bits than that of the batch, which a replay with one shard would report.
-	keepsOutputs := s.index == s.last && parts > 1 && m.edition.Has(edition.Resharding)
+	keepsOutputs := s.index == s.last && parts > 1
 	ws.outputs = ws.outputs[:0]
 	for direction, k := range Schedule(s.index, s.last+1, parts) {
 		if direction == Forward {

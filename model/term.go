@@ -12,6 +12,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/internal/text/canonical"
 	"github.com/weir-ml/weir/internal/text/datetime"
 	"github.com/weir-ml/weir/internal/text/listtext"
@@ -115,7 +116,7 @@ func (t Term) TakesNames() bool {
 
 // useEdition makes the term compare values by the rules of an edition.
 func (t *Term) useEdition(e edition.Edition) {
-	t.equalValues = e.Has(edition.EqualValues) && t.Function != exactFunction
+	t.equalValues = e.Has(encoding.EqualValues) && t.Function != exactFunction
 	t.readsFloats = e.Has(edition.FloatsInText) && !t.Words && (t.Function == "" || t.Function == hashFunction)
 	t.readsNotations = e.Has(edition.ListNotations) && t.IsList() && !t.Words
 	if t.Function == vocabularyFunction {

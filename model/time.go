@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/internal/text/datetime"
 )
 
@@ -16,7 +16,7 @@ var calendarFunctions = []string{"minute", "hour", "day", "weekday", "month", "y
 
 // timeParser configures how a term parses times.
 type timeParser struct {
-	allFormats  bool           // see edition.Times; otherwise see datetime.ParseFirstEdition
+	allFormats  bool           // see encoding.Times; otherwise see datetime.ParseFirstEdition
 	zone        *time.Location // zone to convert instants to; nil means UTC
 	needsOffset bool           // see Schema.Instants
 }
@@ -27,7 +27,7 @@ func (s Schema) ParseCategories(definitions []string) ([]Category, error) {
 	if err != nil {
 		return nil, err
 	}
-	parser := timeParser{allFormats: s.Edition.Has(edition.Times)}
+	parser := timeParser{allFormats: s.Edition.Has(encoding.Times)}
 	if parser.zone, err = datetime.Zone(s.Zone); err != nil {
 		return nil, err
 	}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 )
 
 // A warm start initializes a training job from an earlier model. The new data is encoded as it was for that model:
@@ -70,7 +71,7 @@ func (s Schema) join(earlier Schema, isProgram bool) (next Schema, notes []strin
 	next = s
 	note := func(format string, args ...any) { notes = append(notes, fmt.Sprintf(format, args...)) }
 
-	if s.canUpgrade(earlier) && !earlier.Edition.Has(edition.Third) {
+	if s.canUpgrade(earlier) && !earlier.Edition.Has(encoding.MoreMarkers) {
 		note("from: the earlier model uses edition %d and the new one uses edition %d; parameters and normalization carry "+
 			"over, and files are now read by the new rules", earlier.Edition, s.Edition)
 	}
@@ -183,7 +184,7 @@ func (s Schema) caseAdvice(known, added []string) (advice string, others []strin
 			others = append(others, class)
 		}
 	}
-	if len(recased) == 0 || !s.Edition.Has(edition.EqualValues) {
+	if len(recased) == 0 || !s.Edition.Has(encoding.EqualValues) {
 		return "", others
 	}
 	classes, _ := json.Marshal(slices.Concat(known, others)) // Strings always marshal.

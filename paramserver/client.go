@@ -137,7 +137,7 @@ type Contribution struct {
 	Integers [][]int64
 	// Tables has one entry for each embedding table.
 	Tables []shard.RowGradients
-	// Control is nil unless the job has the rule edition.TensorControl, which implies that its servers support it.
+	// Control is nil unless a program has sent one (P6).
 	Control *optim.Control
 }
 

@@ -165,7 +165,7 @@ func (s *host) closeLineage(old, next *gang) error {
 const damageTimeout = 15 * time.Second
 
 // reportDamage reports that an assignment's checkpoint cannot be restored. The coordinators respond with an assignment
-// that starts from an older checkpoint. If none arrives, because they run an older release or find the checkpoint
+// that starts from an older checkpoint. If none arrives, because they find the checkpoint
 // intact, the server exits with the error.
 func (s *host) reportDamage(a *weirv1.Assignment, reason error) {
 	s.cfg.Logger.Warn("checkpoint is damaged", "manifest", a.GetRestore().GetManifest(), "err", reason)

@@ -7,7 +7,6 @@ import (
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/checkpoint/rowplan"
 	"github.com/weir-ml/weir/internal/checkpoint/tablestore"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/training/shard"
 )
@@ -15,9 +14,9 @@ import (
 // rowsPerLock is the number of rows that a checkpoint copies while it holds a partition's lock.
 const rowsPerLock = 1024
 
-// tableDir returns the directory for the chunks of a job's large tables, or "" if its edition has none.
+// tableDir returns the directory for the chunks of a job's large tables, or "" if it has none.
 func (s *host) tableDir(training string) tablestore.Dir {
-	if !s.spec.Config.Data.Schema.Edition.Has(edition.IncrementalTables) || s.spec.Trees != nil || s.team == "" {
+	if s.spec.Trees != nil || s.team == "" {
 		return ""
 	}
 	return tablestore.DirOf(s.team, training)

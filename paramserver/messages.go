@@ -104,9 +104,8 @@ func (p *peer) writeControl(push wire.Header, c *optim.Control, first, end int) 
 	}
 }
 
-// canShareRows reports whether rows can be passed by their shared memory location. Servers in a gang without copy lists
-// may run an earlier release that does not support this.
-func (p *peer) canShareRows() bool { return p.memory != nil && len(p.assignment.GetCopies()) > 0 }
+// canShareRows reports whether rows can be passed by their shared memory location.
+func (p *peer) canShareRows() bool { return p.memory != nil }
 
 // pullSize returns the expected payload size of the response to a pull, in bytes.
 func (p *peer) pullSize(s *partitionView) int {

@@ -149,7 +149,7 @@ func (g *gang) nameSuspects(err error) error {
 	}
 	var nodes []string
 	for _, task := range mismatch.Tasks {
-		node := "the node of task " + task // It has left the job, or the leader is of an earlier release.
+		node := "the node of task " + task // It has left the job.
 		for _, w := range g.GetWorkers() {
 			if w.GetTaskId() == task && w.GetNode() != "" {
 				node = "node " + w.GetNode()

@@ -35,7 +35,7 @@ type Rows struct {
 	// Values receives one row per key.
 	Values []float32
 	// OnlyStored makes a key without a row read as zeros, instead of as its initial values. It must be the same for all
-	// tables of a pull, and servers before edition 8 ignore it.
+	// tables of a pull.
 	OnlyStored bool
 }
 

@@ -58,12 +58,12 @@ const (
 	FramePoints      wire.Type = 0x60 + iota // worker: requests the points after Version from partition 0
 	FramePointsReply                         // server: payload has those points
 
-	// Only jobs with the rule edition.EveryStep send these (P9).
+	// Only jobs that record every step send these (P9).
 	FrameNorms      // worker: requests a partition's terms of the squared gradient norm after Version
 	FrameNormsReply // server: payload has the terms of consecutive versions after Version, each a shard.NormTerm
 )
 
-// Frames with an optim.Control, which only training jobs with the rule edition.TensorControl send.
+// Frames with an optim.Control (P6).
 const (
 	FrameControl       wire.Type = 0x70 + iota // worker: payload is the control of the push that follows
 	FrameUpdateControl                         // primary: payload is the control of the update to Version

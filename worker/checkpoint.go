@@ -7,7 +7,6 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/model/sparse"
@@ -108,7 +107,7 @@ func (l *loop) digestCheckpoint(version uint64) error {
 		l.digestFrozen(l.taskCtx, version)
 		return nil
 	}
-	digests, mayDefer := l.client.Digests, len(l.model.Tables()) > 0 && l.config.Data.Schema.Edition.Has(edition.IncrementalTables)
+	digests, mayDefer := l.client.Digests, len(l.model.Tables()) > 0
 	if mayDefer {
 		digests = l.client.ReadyDigests
 	}

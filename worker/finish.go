@@ -7,7 +7,6 @@ import (
 	"math"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/model/sparse"
@@ -99,12 +98,10 @@ func (j *gradientJob) finish(ctx context.Context) (map[string]any, error) {
 // output completes the description of the job's model. selected is the model's number of rounds or epochs.
 func (t *trainer) output(m model.Trained, selected int) model.Trained {
 	m.Spec, m.Schema, m.TrainingData = t.config.Model, t.config.Data.Schema, operator.TrainingData(t.config.Data)
-	if t.config.Validation != nil && m.Schema.Edition.Has(edition.Refits) {
+	if t.config.Validation != nil {
 		m.Selected = selected
 	}
-	if m.Schema.Edition.Has(edition.SeenRecords) {
-		m.Base = t.warmStart.Origin()
-	}
+	m.Base = t.warmStart.Origin()
 	return t.config.Refitted(m)
 }
 
@@ -128,9 +125,6 @@ func (t *trainer) reportCount(client *paramserver.Client) error {
 
 // history returns the training history of a version, including that of the warm start.
 func (t *trainer) history(version uint64) model.History {
-	if !t.config.Data.Schema.Edition.Has(edition.WarmStart) {
-		return model.History{} // Readers of this edition's outputs may not support the field.
-	}
 	steps := t.stepOf(version)
 	if t.feed != nil && t.config.Data.Stream.Window > 0 { // Each window is shuffled as an epoch.
 		return t.warmStart.After(version, steps, (steps-1)/t.feed.layout.WindowSteps+1)
@@ -165,10 +159,10 @@ func (l *loop) digest(version uint64, tables []sparse.Digest) (string, error) {
 }
 
 // finalLoss returns the mean loss of the last training step under the parameters that the step read, as reported by the
-// servers. In the first edition, in modes without a common last step, and if that step was skipped, it recomputes the
+// servers. In modes without a common last step, and if that step was skipped, it recomputes the
 // loss of the step's records under the final parameters. Neither value depends on which worker ran which step.
 func (g gradientLoop) finalLoss() (float64, error) {
-	if r := g.summary; g.config.Data.Schema.Edition.Has(edition.LossAsRead) && !g.async && r.Records > 0 && kernel.Finite(g.parameters) {
+	if r := g.summary; !g.async && r.Records > 0 && kernel.Finite(g.parameters) {
 		return r.Loss / float64(r.Records), nil
 	}
 	if g.isSharded() && !kernel.Finite(g.parameters) { // The other shards may have finished, and would never send activations.

@@ -7,7 +7,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/plugin"
 	"github.com/weir-ml/weir/internal/runtime/program"
 	"github.com/weir-ml/weir/model"
@@ -59,7 +58,7 @@ func (t *trainer) reportStartup(took time.Duration) {
 		f.BaseBytes, f.ReplicaBytes = t.pool.memory(t.config.Workers)
 		f.ModelBytes /= uint64(t.division.NumShards())
 		// Whole replicas take turns on a GPU, but shards run at the same time.
-		f.OccupiesGpu = t.isSharded() && t.pool.gpus > 0 && edition.Edition(t.step.Spec.GetEdition()).Has(edition.GPUFootprints)
+		f.OccupiesGpu = t.isSharded() && t.pool.gpus > 0
 	case t.pool == nil && vector < minReportedBytes && took < minReportedStartup:
 		return
 	case t.isSharded():

@@ -22,7 +22,7 @@ type goodputRecorder struct {
 	logger       *slog.Logger
 	metrics      *metrics
 	task         string
-	attemptStart time.Time // start of this attempt; zero if an older coordinator did not send it
+	attemptStart time.Time // start of this attempt; zero outside a cluster
 
 	mu            sync.Mutex // guards the fields below
 	ledger        *ledger.Ledger

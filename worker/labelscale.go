@@ -5,7 +5,7 @@ import (
 	"math"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/worker/internal/operator"
 	"github.com/weir-ml/weir/workflow"
@@ -25,7 +25,7 @@ const (
 // canRescaleLabel reports whether a job has one numeric label that is standardized over its own training set.
 func canRescaleLabel(config *workflow.TrainConfig) bool {
 	schema := config.Data.Schema
-	if schema.Target == nil || schema.Tasks != nil || !schema.Edition.Has(edition.RescaledLabels) {
+	if schema.Target == nil || schema.Tasks != nil || !schema.Edition.Has(encoding.RescaledLabels) {
 		return false
 	}
 	isStandardized := schema.Target.Scale != 1 || schema.Target.Offset != 0

@@ -12,7 +12,6 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/run/spike"
 	"github.com/weir-ml/weir/internal/series"
@@ -82,9 +81,6 @@ type metricWriter struct {
 }
 
 func newMetricWriter(t *trainer, goodput *goodputRecorder, replay *replayChecker) *metricWriter {
-	if !t.config.Data.Schema.Edition.Has(edition.LossHistory) {
-		return nil // The servers may run a release that keeps no loss history.
-	}
 	now := time.Now()
 	rateAt := func(step uint64) (float32, bool) { return t.config.Optimizer.RateAt(step), true }
 	if t.scripts != nil {

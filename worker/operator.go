@@ -31,22 +31,9 @@ func OpenFile(ctx context.Context, path string) (dataloader.Input, error) {
 // Split runs the "split" operator, which validates a table and splits it into training, test and validation sets.
 func Split(ctx context.Context, step Step) (map[string]any, error) { return operator.Split(ctx, step) }
 
-// Transform runs the "transform" operator, which derives a table from other tables.
-func Transform(ctx context.Context, step Step) (map[string]any, error) {
-	return operator.Transform(ctx, step)
-}
-
-// Check runs the "check" operator, which validates a table against expectations.
-func Check(ctx context.Context, step Step) (map[string]any, error) { return operator.Check(ctx, step) }
-
 // Evaluate runs the "evaluate" operator, which scores a trained model on a dataset.
 func Evaluate(ctx context.Context, step Step) (map[string]any, error) {
 	return operator.Evaluate(ctx, step)
-}
-
-// Compare runs the "compare" operator, which reports whether one model is better than another.
-func Compare(ctx context.Context, step Step) (map[string]any, error) {
-	return operator.Compare(ctx, step)
 }
 
 // Predict runs the "predict" operator, which appends a model's predictions to a table.

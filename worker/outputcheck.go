@@ -54,7 +54,7 @@ func (t *trainer) readCheckpoint(ctx context.Context, key string) error {
 }
 
 // requestRollback reports a damaged checkpoint, and waits until the assignment of the new lineage cancels ctx. It returns nil
-// if none arrives, because the coordinators run an older release or find the checkpoint intact.
+// if none arrives, because the coordinators find the checkpoint intact.
 func (t *trainer) requestRollback(ctx context.Context, key string, reason error) error {
 	damage := &weirv1.CheckpointDamage{Training: t.assignment.GetTraining(), Manifest: key, Reason: reason.Error()}
 	if chunk, ok := errors.AsType[*checkpoint.ChunkError](reason); ok {

@@ -7,7 +7,6 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
 	"github.com/weir-ml/weir/internal/checkpoint/probe"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -29,8 +28,7 @@ func openParent(ctx context.Context, step Step, key string) (*modelspec.Parent, 
 // fork or a retry may have changed that. A retry then treats its own earlier description as that of a parent.
 func openModelParent(ctx context.Context, step Step, key string, config workflow.TrainConfig) (*modelspec.Parent, error) {
 	parent, err := openParent(ctx, step, key)
-	canReshard := config.ModelParallel.Split == model.SplitPipeline && config.Data.Schema.Edition.Has(edition.Resharding)
-	if parent != nil || err != nil || !canReshard {
+	if parent != nil || err != nil || config.ModelParallel.Split != model.SplitPipeline {
 		return parent, err
 	}
 	if config.ModelParallel.Active() {

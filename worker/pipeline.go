@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/runtime/program"
 	"github.com/weir-ml/weir/model"
@@ -15,7 +16,7 @@ import (
 
 // pipelineShards returns program.Config.PipelineShards.
 func pipelineShards(config *workflow.TrainConfig, e edition.Edition) int {
-	if config.ModelParallel.Split != model.SplitPipeline || config.Catalog != nil || !e.Has(edition.ModulePipelines) {
+	if config.ModelParallel.Split != model.SplitPipeline || config.Catalog != nil || !e.Has(encoding.ModulePipelines) {
 		return 0
 	}
 	return max(config.ModelParallel.Shards, 1)

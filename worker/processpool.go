@@ -22,6 +22,7 @@ import (
 	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
 	"github.com/weir-ml/weir/internal/checkpoint/probe"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/internal/host/nodefile"
 	"github.com/weir-ml/weir/internal/host/sandbox"
 	"github.com/weir-ml/weir/internal/model/sparse"
@@ -92,7 +93,7 @@ func openProcessPool(
 		store: cfg.Store, gpus: gpus, base: from.Frozen(), warnf: warnf, memoryBytes: int64(step.Spec.GetResources().GetMemoryBytes()),
 	}
 	// A warm start keeps the layout of the earlier model, which may hold its frozen tensors in the flat vector.
-	pool.config.SeparateBase = config.Model.Class != "" && config.Data.Schema.Edition.Has(edition.FrozenBase) && !from.Exists() && config.Catalog == nil
+	pool.config.SeparateBase = config.Model.Class != "" && config.Data.Schema.Edition.Has(encoding.FrozenBase) && !from.Exists() && config.Catalog == nil
 	pool.config.PipelineShards = pipelineShards(config, edition.Edition(step.Spec.GetEdition()))
 	pool.replicas = config.Replicas
 	pool.earlier = from.Earlier()
@@ -103,7 +104,7 @@ func openProcessPool(
 	}()
 	pool.config.Program.Lock = step.Spec.GetPythonLock().GetDigest() // not the lock of a warm start's base model
 	pool.config.Program.Seed = nil                                   // A refit has copied the seed of the job that it repeats.
-	if edition.Edition(step.Spec.GetEdition()).Has(edition.VerifiedModules) {
+	if edition.Edition(step.Spec.GetEdition()).Has(encoding.VerifiedModules) {
 		pool.config.Program.Seed = new(from.ConstructorSeed(step.Spec.GetSeed()) & program.MaxSeed)
 	}
 	key, err := modelspec.KeyOf(step.Spec, config)
@@ -122,10 +123,8 @@ func openProcessPool(
 	if pool.config.Sample, err = dataloader.Head(ctx, open, data, program.SampleRecords); err != nil {
 		return pool, operator.DataError(err)
 	}
-	if edition.Edition(step.Spec.GetEdition()).Has(edition.SmallChecks) {
-		pool.config.MaxRecords = config.Batch
-		pool.config.MaxStageRecords = shareOf(config.Batch, cmp.Or(config.ModelParallel.MicroBatches, model.DefaultMicroBatches))
-	}
+	pool.config.MaxRecords = config.Batch
+	pool.config.MaxStageRecords = shareOf(config.Batch, cmp.Or(config.ModelParallel.MicroBatches, model.DefaultMicroBatches))
 	d, desc, err := pool.startFirst(ctx, step, o, config, key)
 	if err != nil {
 		return pool, pool.locate(nil, err)
@@ -187,7 +186,7 @@ func unpackCode(ctx context.Context, cfg Config, step Step) (dir string, cleanup
 
 // moduleGPUs returns the number of GPUs on which a worker computes a PyTorch module.
 func moduleGPUs(spec *weirv1.TaskSpec, config *workflow.TrainConfig) int {
-	if p := config.Model.Program; p == nil || p.Class == "" || !edition.Edition(spec.GetEdition()).Has(edition.GPUTraining) {
+	if p := config.Model.Program; p == nil || p.Class == "" {
 		return 0
 	}
 	return int(spec.GetResources().GetGpus())
@@ -286,9 +285,7 @@ func (pool *processPool) batchOf(r *replica, t uint64) program.Batch {
 	if len(m.Embeddings()) > 0 && m.Towers() == nil {
 		b.Embedded, b.EmbeddedGradients = r.embeddings.lookup(m, input)
 	}
-	if pool.config.Schema.Edition.Has(edition.TensorControl) {
-		b.Step = new(pool.updates + t)
-	}
+	b.Step = new(pool.updates + t)
 	return b
 }
 
@@ -312,7 +309,7 @@ func (pool *processPool) gradient(r *replica, t uint64, parameters []float32) (e
 		}
 	}
 	r.control = nil
-	if pool.config.Schema.Edition.Has(edition.TensorControl) && len(absent) > 0 {
+	if len(absent) > 0 {
 		r.control = &optim.Control{Absent: absent}
 	}
 	for i, gradient := range b.EmbeddedGradients {

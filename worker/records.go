@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/model"
@@ -40,7 +40,7 @@ func (o *objective) openRecords(ctx context.Context, step Step, config *workflow
 	if o.table, o.release, err = operator.OpenTable(ctx, step, config.Data); err != nil {
 		return err
 	}
-	if group, isRanking := o.model.RankedWithin(); isRanking && config.Data.Schema.Edition.Has(edition.RankedTogether) {
+	if group, isRanking := o.model.RankedWithin(); isRanking && config.Data.Schema.Edition.Has(encoding.RankedTogether) {
 		o.groups = o.table.GroupBy(group)
 	}
 	return nil

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/checkpoint/probe"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/plugin"
 	"github.com/weir-ml/weir/internal/transport/shm"
@@ -302,9 +301,6 @@ func (s *script) layout() model.Layout {
 // takeControl validates the control of a step and copies its writes out of the script's memory.
 func (s *scriptPool) takeControl(p *script) error {
 	c := p.request.Control
-	if c != nil && !s.edition.Has(edition.TensorControl) {
-		return fmt.Errorf("per-tensor optimizer control requires Weir edition %d, but the run uses edition %d", edition.TensorControl, s.edition)
-	}
 	if p.replica == 0 && s.loop.Optimizer.IsTorch() && (c == nil || len(c.GroupOf) == 0) {
 		return fmt.Errorf("the optimizer %s requires the 'groups' and 'group_of' fields", s.loop.Optimizer.Name)
 	}
@@ -313,9 +309,6 @@ func (s *scriptPool) takeControl(p *script) error {
 	}
 	if p.replica != 0 {
 		*c = optim.Control{Absent: c.Absent, Summed: c.Summed}
-	}
-	if c.Summed != (optim.Range{}) && !s.edition.Has(edition.SummedState) {
-		return fmt.Errorf("'summed' requires Weir edition %d, but the run uses edition %d", edition.SummedState, s.edition)
 	}
 	if c.Summed.Count > 0 && c.Summed.First < len(p.values())-p.request.Reserved {
 		return errors.New("'summed' must be within the reserved values")

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/internal/wait/backoff"
 )
@@ -59,9 +58,6 @@ func (j *scriptJob) exitPrefix() string {
 
 // recordExits tells the lead worker that this worker's scripts have finished.
 func (j *scriptJob) recordExits(ctx context.Context) error {
-	if !j.scripts.edition.Has(edition.AwaitedReplicas) {
-		return nil
-	}
 	for _, r := range j.set.replicas {
 		if _, err := j.scripts.store.Create(ctx, j.exitPrefix()+strconv.Itoa(r.index), nil); err != nil {
 			return fmt.Errorf("record the exit of the script of replica %d: %w", r.index, err)
@@ -72,7 +68,7 @@ func (j *scriptJob) recordExits(ctx context.Context) error {
 
 // awaitExits waits until the scripts of all other workers have finished. If one fails, its worker fails the job.
 func (j *scriptJob) awaitExits(ctx context.Context) error {
-	if !j.scripts.edition.Has(edition.AwaitedReplicas) || len(j.set.replicas) == j.config.Replicas {
+	if len(j.set.replicas) == j.config.Replicas {
 		return nil
 	}
 	defer j.meter.EndWait(j.meter.BeginWait(weirv1.ProcessWait_CAUSE_WORKERS))

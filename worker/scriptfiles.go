@@ -10,7 +10,6 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/checkpoint/loopfiles"
-	"github.com/weir-ml/weir/internal/edition"
 )
 
 // The output files of replica 0 are part of a version (P11). They are stored while that replica's script waits after
@@ -18,7 +17,7 @@ import (
 
 // trackFiles starts tracking the output files, if the step has any. training is "<run>/<step>".
 func (s *scriptPool) trackFiles(training string) {
-	if len(s.config.Files) > 0 && s.edition.Has(edition.LoopFiles) {
+	if len(s.config.Files) > 0 {
 		paths := slices.Sorted(maps.Values(s.config.Files))
 		s.files = loopfiles.New(loopfiles.Config{Training: training, Dir: s.dir, Paths: paths, User: s.user}, s.store)
 	}

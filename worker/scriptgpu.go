@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/run/gpuerror"
 )
 
@@ -31,9 +30,6 @@ func (s *scriptPool) leastUsedGPU(replica int) int {
 // withGPU returns the environment of a script that computes on one of the worker's GPUs. It lists that GPU first, which
 // makes it the default device in every thread and library. The others stay visible, because a script may use several.
 func (s *scriptPool) withGPU(environment []string, gpu int) (_ []string, isRenumbered bool) {
-	if !s.edition.Has(edition.OwnGPU) {
-		return append(environment, "WEIR_DEVICE="+gpuName(gpu)), false
-	}
 	// A script may call cuBLAS, which reads this variable once, before the Python package can set it.
 	if lastValue(environment, "CUBLAS_WORKSPACE_CONFIG") == "" {
 		environment = append(environment, "CUBLAS_WORKSPACE_CONFIG=:4096:8")
@@ -96,7 +92,7 @@ func lastValue(environment []string, name string) string {
 }
 
 // reportsGPU reports whether the job's footprint includes GPU memory.
-func (s *scriptPool) reportsGPU() bool { return s.gpus > 0 && s.edition.Has(edition.GPUFootprints) }
+func (s *scriptPool) reportsGPU() bool { return s.gpus > 0 }
 
 // gpuHeadroom allows for batches that are larger than the measured ones, and for growth that the leader does not record.
 const gpuHeadroom = 1.25

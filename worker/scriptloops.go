@@ -9,7 +9,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/telemetry/timing"
 )
 
@@ -18,7 +17,7 @@ import (
 
 // isExtensible reports whether the job can have several loops.
 func (s *scriptPool) isExtensible() bool {
-	return s.stop == 0 && s.edition.Has(edition.SeveralLoops)
+	return s.stop == 0
 }
 
 // scriptJob is a job whose gradients come from scripts with custom training loops.

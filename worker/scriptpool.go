@@ -132,9 +132,7 @@ func openScriptPool(ctx context.Context, cfg Config, step Step) (*scriptPool, er
 	if len(s.config.Command) == 0 {
 		return nil, Permanent(errors.New("the command is empty"))
 	}
-	if s.edition.Has(edition.GPUTraining) {
-		s.gpus = int(step.Spec.GetResources().GetGpus())
-	}
+	s.gpus = int(step.Spec.GetResources().GetGpus())
 	var err error
 	if s.dir, s.cleanup, err = unpackCode(ctx, cfg, step); err != nil {
 		return nil, err
@@ -152,10 +150,8 @@ func openScriptPool(ctx context.Context, cfg Config, step Step) (*scriptPool, er
 	run, rest, _ := strings.Cut(step.Spec.GetTaskId(), "/")
 	name, _, _ := strings.Cut(rest, "/")
 	s.trackFiles(run + "/" + name)
-	pythonPath := plugin.PackagePath(s.source)
-	if s.edition.Has(edition.UploadedImports) {
-		pythonPath = filepath.Join(pythonPath, "weir", "startup") + string(os.PathListSeparator) + pythonPath
-	}
+	packagePath := plugin.PackagePath(s.source)
+	pythonPath := filepath.Join(packagePath, "weir", "startup") + string(os.PathListSeparator) + packagePath
 	s.environment = append(plugin.CommandEnvironment(os.Environ(), pythonPath, plugin.Capability()), workingcopy.CodeVariable+"="+s.dir,
 		"WEIR_RUN_ID="+run, "WEIR_STEP="+name, "WEIR_WORLD_SIZE="+strconv.Itoa(s.config.Replicas), "WEIR_SEED="+strconv.FormatUint(step.Spec.GetSeed(), 10))
 	s.environment = append(s.environment, "WEIR_EDITION="+strconv.Itoa(int(s.edition)))

@@ -94,10 +94,10 @@ func (j *shardedJob) wantsCheckpoint(version uint64) (bool, error) {
 
 // agreeEvery returns the interval, in versions, at which the workers with shards of replica 0 agree on a checkpoint.
 // For a large model it is 1: its steps are long enough to hide the exchange, and a preemption must not wait for many of
-// them. Workers of earlier releases, whose assignments list no copies, always use 16.
+// them.
 func (j *shardedJob) agreeEvery() uint64 {
 	const largeModel = 1 << 22
-	if j.model.NumParameters() >= largeModel && len(j.assignment.GetCopies()) > 0 {
+	if j.model.NumParameters() >= largeModel {
 		return 1
 	}
 	return 16

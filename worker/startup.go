@@ -13,7 +13,6 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
 	"github.com/weir-ml/weir/internal/checkpoint/probe"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/runtime/program"
 	"github.com/weir-ml/weir/internal/wait"
@@ -62,7 +61,7 @@ func (pool *processPool) startFirst(
 		return d, nil, err
 	case step.Spec.GetMemoryGrows():
 		limit = program.BuildLimit(int64(step.Spec.GetResources().GetMemoryBytes()))
-	case config.Data.Schema.Edition.Has(edition.ModulePipelines): // for requireFit
+	default: // The limit is for requireFit.
 		limit = int64(step.Spec.GetResources().GetMemoryBytes()) / 2
 	}
 	readErr := err

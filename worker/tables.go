@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
-	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/internal/training/embedtable"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/worker/internal/operator"
@@ -14,7 +14,7 @@ import (
 // describeTables completes the description of a program's model: it gives each embedding its table (S12), and stores the
 // rows from which the embeddings start (S13). earlier is the model of a warm start, or nil.
 func describeTables(ctx context.Context, step Step, config *workflow.TrainConfig, earlier *model.Model, key string, d *modelspec.Description) error {
-	if !config.Data.Schema.Edition.Has(edition.SeparateTables) || len(d.Layout.Embeddings)+len(config.Embeddings) == 0 {
+	if !config.Data.Schema.Edition.Has(encoding.SeparateTables) || len(d.Layout.Embeddings)+len(config.Embeddings) == 0 {
 		return nil
 	}
 	build := func() (described workflow.TrainConfig, m *model.Model, err error) {

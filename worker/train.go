@@ -46,7 +46,7 @@ type trainer struct {
 	progress   *progressReporter
 	footprint  footprintReporter
 	warnings   warningReporter
-	series     *metricWriter  // nil in editions without metric series
+	series     *metricWriter  // nil until the job has started
 	validator  *validator     // nil unless this worker scores versions
 	scoreEvery uint64         // validation interval in versions; 0 means none
 	reports    sync.WaitGroup // background digest reports and metric writes
@@ -148,7 +148,7 @@ func newTrainer(cfg Config, step Step, session Session, o *orderState) *trainer 
 		t.warnings.session = session
 	}
 	t.timer.startTime = time.Now()
-	if started := step.Spec.GetStepStartedAt(); started != nil { // Older coordinators do not send it.
+	if started := step.Spec.GetStepStartedAt(); started != nil { // A job outside a cluster has none.
 		t.timer.startTime = started.AsTime()
 	}
 	return t

@@ -208,12 +208,10 @@ func (j *validatedJob) pullValidationRows(version uint64) error {
 }
 
 // storedRows returns a function that pulls rows as the exported model would have them: a key without a row reads as zeros.
-// Servers of earlier editions return its initial values instead, so a row that still has those counts as absent.
 func (j *validatedJob) storedRows(version uint64) sparse.ReadFunc {
-	onlyStored := j.config.Data.Schema.Edition.Has(edition.SeparateTables)
 	return func(table int, dst []float32, keys []uint64, unknown func(int)) error {
 		d := j.model.Tables()[table].Dimension
-		pulled := slices.Repeat([]paramserver.Rows{{OnlyStored: onlyStored}}, len(j.model.Tables()))
+		pulled := slices.Repeat([]paramserver.Rows{{OnlyStored: true}}, len(j.model.Tables()))
 		for first := 0; first < len(keys); first += pullKeys {
 			end := min(first+pullKeys, len(keys))
 			pulled[table].Keys, pulled[table].Values = keys[first:end], dst[first*d:end*d]
@@ -222,10 +220,7 @@ func (j *validatedJob) storedRows(version uint64) sparse.ReadFunc {
 			}
 		}
 		absent := make([]float32, d)
-		for i, key := range keys {
-			if !onlyStored {
-				j.model.InitializeRow(absent, key, j.plan.Seed)
-			}
+		for i := range keys {
 			if row := dst[i*d : (i+1)*d]; slices.Equal(row, absent) {
 				clear(row)
 				unknown(i)

@@ -12,16 +12,14 @@ import (
 func TestFilesOfAnUnfinishedEpochStayNew(t *testing.T) {
 	files := clickFiles(t, rand.New(rand.NewPCG(5, 0)), 3, 80) // A file lasts for 10 steps.
 	for name, test := range map[string]struct {
-		edition   edition.Edition
 		stopAfter uint64
 		wantSteps uint64
 	}{
-		"before the last step": {edition.Newest, 9, 20},
-		"after a whole epoch":  {edition.Newest, 10, 10},
-		"an earlier edition":   {edition.UnfinishedFiles - 1, 9, 10},
+		"before the last step": {9, 20},
+		"after a whole epoch":  {10, 10},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inEdition := func(d *dataloader.Description) { d.Edition = test.edition }
+			inEdition := func(d *dataloader.Description) { d.Edition = edition.Newest }
 			c := newChain(t)
 			c.train(clicksConfig(), splitClicks(t, files[:1], inEdition))
 			stopped := clicksConfig()

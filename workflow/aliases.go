@@ -9,7 +9,7 @@ import (
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
-// This file exposes definitions of other packages under the names of the public API.
+// This file gives the rest of Weir access to the operators and the syntax, whose packages are internal.
 
 type (
 	// Operator defines a built-in kind of step: its settings, its outputs and the processes that run it.
@@ -18,8 +18,6 @@ type (
 	Traits = operator.Traits
 	// Output is a value that other steps can reference.
 	Output = operator.Output
-	// Place is a role in a gang of processes.
-	Place = operator.Place
 	// Setting is a field of an object, with its type, default and description.
 	Setting = operator.Setting
 	// Type describes the valid values of a setting.
@@ -28,8 +26,6 @@ type (
 	Range = operator.Range
 	// Kind is the type of a setting, an input or an output.
 	Kind = operator.Kind
-	// Field describes a setting for documentation.
-	Field = operator.Field
 	// Name refers to a version of a registered model, dataset or workflow, such as clicks@3.
 	Name = operator.Name
 	// Names resolves a Name when a run is submitted.

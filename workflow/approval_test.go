@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 )
 
 func TestProcesslessStepsAreValidated(t *testing.T) {
@@ -24,12 +23,12 @@ func TestProcesslessStepsAreValidated(t *testing.T) {
 		`{operator: alias, with: {model: m@1, alias: latest}}`:              "reserved",
 		`{operator: alias, with: {model: "${steps.t.model}", alias: best}}`: "export step",
 	} {
-		w, err := Compile("a.yaml", `{apiVersion: weir/v1, kind: Workflow, name: a, steps: {
+		_, err := Compile("a.yaml", `{apiVersion: weir/v1, kind: Workflow, name: a, steps: {
   c: {operator: command, with: {command: [echo]}},
   d: {operator: split, with: {data: d@1, label: y}},
   t: {operator: train, with: {data: "${steps.d.train}", optimizer: {name: sgd, learning_rate: 0.1}}},
   s: `+step+`}}`, Options{})
-		if (want == "" && (err != nil || w.Edition() != edition.Approvals)) || (want != "" && (err == nil || !strings.Contains(err.Error(), want))) {
+		if (want == "" && err != nil) || (want != "" && (err == nil || !strings.Contains(err.Error(), want))) {
 			t.Errorf("%s: got %v, want %q", step, err, want)
 		}
 	}

@@ -43,11 +43,9 @@ func ResultKey(run *weirv1.Run, step *weirv1.Step) string {
 		return "" // With halving, the step runs only part of the training and resumes from its own checkpoint.
 	}
 	files := cachekey.ByPath(run.Files)
-	if edition.Edition(run.Edition).Has(edition.TableDirectories) {
-		config, _ = cachekey.WithTrees(config, run.Inputs, files).(map[string]any)
-	}
+	config, _ = cachekey.WithTrees(config, run.Inputs, files).(map[string]any)
 	op := OperatorNamed(step.Operator)
-	if op == nil || (run.FileList == nil && readsUnrecordedFiles(edition.Edition(run.Edition), op.Settings, config, files)) {
+	if op == nil || (run.FileList == nil && readsUnrecordedFiles(op.Settings, config, files)) {
 		return "" // The client did not record the content of the files.
 	}
 	maps.DeleteFunc(config, func(name string, _ any) bool { return IsExecutionSetting(name) })
@@ -67,7 +65,7 @@ func ResultKey(run *weirv1.Run, step *weirv1.Step) string {
 	default:
 		content = []any{config, cachekey.FilesOf(run.Files, func(f *weirv1.InputFile) string { return f.GetPath() })}
 	}
-	if TraitsOf(step.Operator).RunsCommand && edition.Edition(run.Edition).Has(edition.WholeDirectories) {
+	if TraitsOf(step.Operator).RunsCommand {
 		if digests := cachekey.Directories(step.Config, run.Inputs, files); len(digests) > 0 {
 			content = []any{content, "directories", digests}
 		}
@@ -86,8 +84,8 @@ func ResultKey(run *weirv1.Run, step *weirv1.Step) string {
 			code = append(code, "python", LockOf(run, step).GetDigest())
 		}
 		content = []any{content, code}
-		if RecordsSoftware(run, step) {
-			content = []any{content, "software"} // Leaders that ignore the software never find these results.
+		if RecordsSoftware(step) {
+			content = []any{content, "software"}
 		}
 	}
 	if runsDuckDB(step) && len(step.Groups) > 0 { // Spilling to disk changes the order of records.
@@ -97,7 +95,7 @@ func ResultKey(run *weirv1.Run, step *weirv1.Step) string {
 		content = []any{content, "image", step.Image}
 	}
 	hasGPUs := slices.ContainsFunc(step.Groups, func(g *weirv1.TaskGroup) bool { return g.GetResources().GetGpus() > 0 })
-	if hasGPUs && edition.Edition(run.Edition).Has(edition.GPUInference) { // A GPU rounds differently than a CPU.
+	if hasGPUs { // A GPU rounds differently than a CPU.
 		content = []any{content, "gpu"}
 	}
 	sum := sha256.Sum256([]byte(syntax.EncodeJSON([]any{step.Operator, content, run.Seed, run.Edition, run.Numerics})))
@@ -110,30 +108,27 @@ func IsExecutionSetting(setting string) bool {
 }
 
 // readsUnrecordedFiles reports whether settings of type t name files that the run has not recorded.
-func readsUnrecordedFiles(e edition.Edition, t Type, value any, files map[string]*weirv1.InputFile) bool {
+func readsUnrecordedFiles(t Type, value any, files map[string]*weirv1.InputFile) bool {
 	switch value := value.(type) {
 	case string:
-		if t.Table && e.Has(edition.ImportedModels) && strings.HasPrefix(value, `{"`) {
+		if t.Table && strings.HasPrefix(value, `{"`) {
 			return false // A dataset has the digests of its files.
 		}
 		return (t.Kind == File || t.Kind == Records) && !strings.Contains(value, `"$file"`) && len(cachekey.FilesNamed(value, files)) == 0
 	case []any:
-		return t.Items != nil && slices.ContainsFunc(value, func(item any) bool { return readsUnrecordedFiles(e, *t.Items, item, files) })
+		return t.Items != nil && slices.ContainsFunc(value, func(item any) bool { return readsUnrecordedFiles(*t.Items, item, files) })
 	case map[string]any:
 		if t.Items != nil && t.Items.Table {
-			return slices.ContainsFunc(sortedKeys(value), func(name string) bool { return readsUnrecordedFiles(e, *t.Items, value[name], files) })
+			return slices.ContainsFunc(sortedKeys(value), func(name string) bool { return readsUnrecordedFiles(*t.Items, value[name], files) })
 		}
-		return slices.ContainsFunc(t.Settings, func(s Setting) bool { return readsUnrecordedFiles(e, s.Type, value[s.Name], files) })
+		return slices.ContainsFunc(t.Settings, func(s Setting) bool { return readsUnrecordedFiles(s.Type, value[s.Name], files) })
 	}
 	return false
 }
 
 // RecordsSoftware reports whether agents report the interpreter and packages with which they start a step. A cached
 // result of such a step is valid only for the software that computed it.
-func RecordsSoftware(run *weirv1.Run, step *weirv1.Step) bool {
-	if !hasFlowRule(run) || !edition.Edition(run.Edition).Has(edition.InstalledSoftware) {
-		return false
-	}
+func RecordsSoftware(step *weirv1.Step) bool {
 	_, runsCode := CodeOf(step)
 	return runsCode
 }

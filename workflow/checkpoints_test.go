@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 )
 
 func TestCheckpointSettingsReachTheJobButNotItsCacheKey(t *testing.T) {
@@ -37,9 +36,6 @@ steps:
 		config, err := DecodeTrain(step.Config)
 		if err != nil || config.CheckpointEveryWritten != want.isWritten || config.CheckpointIntervalMS != want.intervalMS {
 			t.Errorf("%s: compiled to %s, %v", settings, step.Config, err)
-		}
-		if w.Edition().Has(edition.CheckpointInterval) != (want.intervalMS > 0) {
-			t.Errorf("%s: needs edition %d", settings, w.Edition())
 		}
 		keys[ResultKey(&weirv1.Run{OwnFolders: true}, step)] = true
 	}

@@ -101,10 +101,10 @@ func (w *Workflow) Values() map[string]string {
 // "train/clicks.yaml#raw".
 func (w *Workflow) DefaultFiles() []Input { return w.files }
 
-// Edition returns the oldest edition that supports everything in the spec. Older nodes cannot run it.
+// Edition returns the edition that the nodes need for the spec, or 0 if the last release supports all of it.
 func (w *Workflow) Edition() edition.Edition { return w.need.Edition }
 
-// NewestFeature names a feature of the workflow that requires its Edition. It is empty for the first edition.
+// NewestFeature names a feature of the workflow that requires its Edition. It is empty if the last release can run the workflow.
 func (w *Workflow) NewestFeature() string { return w.need.Feature }
 
 // Steps returns the steps in topological order, and otherwise in source order. Their settings are complete except for
@@ -214,7 +214,7 @@ type document struct {
 func newSession(o Options) *session {
 	s := &session{
 		Options: o, documents: make(map[string]*document), sources: make(map[string]string),
-		used: make(map[string]string), need: edition.Need{Edition: edition.First},
+		used: make(map[string]string),
 	}
 	s.environments = make(map[string]*weirv1.PythonEnvironment)
 	maps.Copy(s.sources, o.Workflows)
@@ -315,9 +315,6 @@ func (s *session) newCompiler(d *document, outer *compiler) *compiler {
 // compileWorkflow compiles a whole file.
 func (c *compiler) compileWorkflow() *Workflow {
 	w := &Workflow{inputs: c.inputs}
-	if slices.ContainsFunc(c.inputs, func(in Input) bool { return in.Kind == List }) {
-		c.need.Add(edition.ListValues, "an input of type list")
-	}
 	if steps := c.root.Get("steps"); steps != nil {
 		c.signatures = c.signaturesOf(steps)
 	}

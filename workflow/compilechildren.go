@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/workflow/internal/expression"
 	"github.com/weir-ml/weir/workflow/internal/operator"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
@@ -129,7 +128,6 @@ func (c *compiler) compileBest(f syntax.Field, sig *signature) {
 		problem = fmt.Sprintf("'best' requires a numeric output, but %s is %s", output, operator.WithArticle(kind))
 	}
 	if function != "" && problem == "" {
-		c.need.Add(edition.CurveScores, "'best' with "+function+"()")
 		if wanted := curveFunctions[order]; wanted != "" && function != wanted {
 			problem = fmt.Sprintf("'best': %s is the worst value of the curve; write 'best: %s %s(%s)'", score, order, wanted, output)
 		} else if kind != Any && kind != "" {

@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 )
 
 // compileModel compiles a workflow whose train step has the given model and extra fields, and returns that step.
@@ -31,9 +30,6 @@ func TestCustomModel(t *testing.T) {
 	w, step, err := compileModel(t, `{class: "models/net.py:Net", code: src, arguments: {hidden: "${inputs.width}", sizes: [1, {a: "x ${inputs.width}"}], rate: 0.5, bias: null}}`, "")
 	if err != nil {
 		t.Fatal(err)
-	}
-	if w.Edition() < edition.Programs {
-		t.Errorf("got edition %d, want one that old nodes do not have", w.Edition())
 	}
 	var config TrainConfig
 	if err := json.Unmarshal([]byte(step.Config[:strings.Index(step.Config, `"data":`)]+`"data":{}`+step.Config[strings.Index(step.Config, `"data":`)+len(`"data":"${steps.split.train}"`):]), &config); err != nil {

@@ -59,7 +59,7 @@ func CompileDeployment(settings string, names Names) (config string, minEdition 
 		return "", 0, fmt.Errorf("not a JSON object: %w", err)
 	}
 	var problems []string
-	c := operator.Checker{Names: names, Need: edition.Need{Edition: edition.First}, Report: func(_ syntax.Span, format string, args ...any) {
+	c := operator.Checker{Names: names, Report: func(_ syntax.Span, format string, args ...any) {
 		problems = append(problems, fmt.Sprintf(format, args...))
 	}}
 	with := syntax.NodeOf(decoded, syntax.Span{})

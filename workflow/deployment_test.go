@@ -19,11 +19,11 @@ func TestDeploymentSettings(t *testing.T) {
 		minEdition edition.Edition
 		problem    string
 	}{
-		{`{"model": "digits@3"}`, edition.Names, ""},
-		{`{"model": "digits@3", "replicas": "0..8", "log": true}`, edition.Rollouts, ""},
-		{`{"model": "digits@3", "canary": {}}`, edition.Rollouts, ""},
+		{`{"model": "digits@3"}`, 0, ""},
+		{`{"model": "digits@3", "replicas": "0..8", "log": true}`, 0, ""},
+		{`{"model": "digits@3", "canary": {}}`, 0, ""},
 		{`{"model": "digits@latest", "follow": true, "test": {"metric": "sold", "window": "a week"}}`, 0, "window must be a duration"},
-		{`{"model": "digits@latest", "follow": true, "test": {"metric": "sold", "window": "1d12h"}}`, edition.Rollouts, ""},
+		{`{"model": "digits@latest", "follow": true, "test": {"metric": "sold", "window": "1d12h"}}`, 0, ""},
 		{`{"model": "digits"}`, 0, "digits@latest"},
 		{`{"model": "digits@3", "follow": true}`, 0, "referenced by an alias"},
 		{`{"model": "digits@3", "traffic": 0.1, "canary": {}}`, 0, "choose one"},

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/workflow/internal/expression"
 	"github.com/weir-ml/weir/workflow/internal/operator"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
@@ -45,7 +44,6 @@ func (c *compiler) checkBucketTarget(step *weirv1.Step, f syntax.Field) {
 	if !isURL || n == nil {
 		return
 	}
-	c.need.Add(edition.BucketOutputs, "a bucket URL in the setting to")
 	written, _ := expression.References(n.Text)
 	varies := slices.ContainsFunc(written, func(r expression.Reference) bool { return r.Path[0] != "inputs" })
 	for scope := c; scope != nil && !varies && step.When == ""; scope = scope.outer {

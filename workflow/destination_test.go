@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -52,9 +51,6 @@ func TestBucketTargetsAreCheckedAsFarAsKnown(t *testing.T) {
 		}
 		if got := strings.Join(slices.Compact(checked), " "); got != c.checked || draft.Units[1].MayWriteBucket != c.mayWrite || draft.Units[0].MayWriteBucket {
 			t.Errorf("%s: checked %q, steps %+v", c.to, got, draft.Units)
-		}
-		if strings.HasPrefix(c.to, "s3:") != draft.Workflow.Edition().Has(edition.BucketOutputs) {
-			t.Errorf("%s: edition %d", c.to, draft.Workflow.Edition())
 		}
 	}
 }

@@ -7,12 +7,11 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 )
 
-// During an upgrade, a cluster still has old nodes. Workflows that the first release accepted must be able to run
+// During an upgrade, a cluster still has old nodes. Workflows that the last release accepts must be able to run
 // there.
-func TestFirstEditionExamplesNeedNoNewerEdition(t *testing.T) {
+func TestExamplesNeedNoNewerEdition(t *testing.T) {
 	for _, path := range []string{
 		"hello/hello", "digits/digits", "fashion/conv", "fashion/fashion", "fashion/deep", "synthetic-ctr/clicks", "flights/flights", "flights/deep",
 	} {
@@ -24,37 +23,8 @@ func TestFirstEditionExamplesNeedNoNewerEdition(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if w.Edition() > edition.First {
+		if w.Edition() != 0 {
 			t.Errorf("%s needs edition %d", path, w.Edition())
-		}
-	}
-}
-
-// A step must not reach an old node if that node could not load its model or data.
-func TestOtherModelsNeedANewerEdition(t *testing.T) {
-	for step, want := range map[string]edition.Edition{
-		`{operator: evaluate, with: {data: "${steps.split.test}", model: "${steps.train.model}"}}`:                                                                   edition.First,
-		`{operator: evaluate, with: {data: "${steps.split.test}", model: "${steps.export.model}"}}`:                                                                  edition.Names,
-		`{operator: evaluate, with: {data: "${inputs.data}", model: "${steps.train.model}"}}`:                                                                        edition.Names,
-		`{operator: export, with: {model: "${steps.export.model}", name: n}}`:                                                                                        edition.Names,
-		`{operator: deploy, with: {model: "${steps.export.model}"}}`:                                                                                                 edition.First,
-		`{operator: deploy, with: {model: "${steps.train.model}"}}`:                                                                                                  edition.First, // implicit export
-		`{operator: train, each: [1, 2], best: lowest loss, search: {halving: true}, with: {data: "${steps.split.train}", optimizer: {name: sgd, rate: "${each}"}}}`: edition.Halving,
-		`{operator: train, each: [1, 2], best: lowest loss, with: {data: "${steps.split.train}", optimizer: {name: sgd, rate: "${each}"}}}`:                          edition.First,
-	} {
-		w, err := Compile("spec.yaml", `apiVersion: weir/v1
-kind: Workflow
-name: clicks
-inputs: {data: {type: file, default: a.csv}}
-steps:
-  split: {operator: split, with: {data: "${inputs.data}", label: y}}
-  train: {operator: train, with: {data: "${steps.split.train}", optimizer: {name: sgd, rate: 1}}}
-  export: {operator: export, with: {model: "${steps.train.model}", name: m}}
-  last: `+step, Options{})
-		if err != nil {
-			t.Errorf("%s: %v", step, err)
-		} else if got := max(w.Edition(), edition.First); got != want {
-			t.Errorf("%s needs edition %d, want %d", step, got, want)
 		}
 	}
 }
@@ -72,15 +42,15 @@ steps:
 `, Options{Inputs: map[string]string{"data": `"/data.csv"`}})
 }
 
-func TestHoldoutOfZeroNeedsEditionThree(t *testing.T) {
+func TestHoldoutOfZeroIsNotStored(t *testing.T) {
 	for holdout, want := range map[string]bool{"0": true, "0.0": true, "0.1": false} {
 		w, err := compileNightly("holdout: "+holdout, "")
 		if err != nil {
 			t.Fatal(err)
 		}
-		// Coordinators of earlier releases check the settings again, and must not see the 0.
-		if config := w.Steps()[0].Config; w.Edition().Has(edition.IncrementalData) != want || strings.Contains(config, "holdout") == want {
-			t.Errorf("holdout %s: edition %d, settings %s", holdout, w.Edition(), config)
+		// The recheck would reject the 0.
+		if config := w.Steps()[0].Config; strings.Contains(config, "holdout") == want {
+			t.Errorf("holdout %s: settings %s", holdout, config)
 		}
 	}
 	_, err := checkResolved(&weirv1.Run{Packs: true}, "split", map[string]any{"holdout": json.Number("0")})

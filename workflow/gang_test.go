@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
@@ -74,18 +73,17 @@ func TestCommandMayBeElasticAndDetectStalls(t *testing.T) {
 	for settings, want := range map[string]struct {
 		size    Replicas
 		stallMS uint64
-		isNew   bool
 	}{
-		"processes: 2":    {Replicas{Least: 2, Most: 2}, 0, false},
-		"processes: 2..8": {Replicas{Least: 2, Most: 8}, 0, true},
-		"stall: 10m":      {Replicas{Least: 1, Most: 1}, 600_000, true},
+		"processes: 2":    {Replicas{Least: 2, Most: 2}, 0},
+		"processes: 2..8": {Replicas{Least: 2, Most: 8}, 0},
+		"stall: 10m":      {Replicas{Least: 1, Most: 1}, 600_000},
 	} {
 		w, err := compileCommand("", settings)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if step := w.Steps()[0]; CountOf(step.Groups[0]) != want.size || step.StallMs != want.stallMS || w.Edition().Has(edition.GangRecovery) != want.isNew {
-			t.Errorf("%s gives %v in edition %d", settings, step, w.Edition())
+		if step := w.Steps()[0]; CountOf(step.Groups[0]) != want.size || step.StallMs != want.stallMS {
+			t.Errorf("%s gives %v", settings, step)
 		}
 	}
 	for want, c := range map[string][2]string{

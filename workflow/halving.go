@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/training/settings"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
@@ -186,7 +185,5 @@ func (c *compiler) checkSearch(f syntax.Field, children *weirv1.Children, numSam
 	}
 	if jobs := halvedJobs(steps); len(jobs) != 1 {
 		c.Report(at, "'halving' requires exactly one train step in the loop, or else one replicate step, got %d", len(jobs))
-	} else if TraitsOf(jobs[0].Operator).CustomLoop {
-		c.need.Add(edition.PausedLoops, "halving of a replicate step")
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/test/edit"
 )
 
@@ -194,9 +193,6 @@ steps:
 			continue
 		}
 		pausesScript := test.halved == "script"
-		if w.Edition().Has(edition.PausedLoops) != pausesScript {
-			t.Errorf("%s requires edition %d", test.steps, w.Edition())
-		}
 		child := &weirv1.Run{Parent: "r/trial/0", Body: "#trial", Fraction: 9, OwnFolders: true}
 		child.Around = map[string]string{"steps.split.train": `{"records":1}`}
 		if w, err = CompileRun(child, origin, nil); err != nil {

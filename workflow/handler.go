@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/text/datetime/timetable"
 	"github.com/weir-ml/weir/workflow/internal/expression"
 	"github.com/weir-ml/weir/workflow/internal/operator"
@@ -39,10 +38,6 @@ func (c *compiler) referToRun(name string, at syntax.Span) (operator.Referent, b
 	if owner == nil {
 		c.Report(at, "${%s} is available only in a failure handler; add 'when: failed' or 'when: always' to the step", name)
 		return operator.Referent{}, false
-	}
-	c.need.Add(edition.FailureValues, "${"+name+"}")
-	if _, err := timetable.ParseShift(name); err == nil {
-		c.need.Add(edition.TimeArithmetic, "${"+name+"}")
 	}
 	c.capture(owner, name)
 	kind := Text

@@ -5,12 +5,11 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
 var imageSetting = Setting{
-	Name: "image", Since: edition.Images,
+	Name: "image",
 	Type: Type{Kind: Text, Pattern: `^[A-Za-z0-9][A-Za-z0-9._:/@-]{0,511}$`, Form: "a container image such as registry.example.com/train:1.2"},
 	Doc: "Container image of the step's processes, such as pytorch/pytorch@sha256:DIGEST. The image does not need Weir. " +
 		"The step then runs only on a Kubernetes engine. The name is part of the cache key, so give a digest instead of a tag if the step is cached. " +
@@ -20,9 +19,6 @@ var imageSetting = Setting{
 // compileImage compiles the "image" field of a step from its checked value.
 func (c *compiler) compileImage(step *weirv1.Step, value any) {
 	step.Image, _ = value.(string)
-	if step.Image != "" && TraitsOf(step.Operator).Deploys {
-		c.need.Add(edition.DeploymentIsolation, "the image of a deploy step")
-	}
 }
 
 // checkImage warns if a cached step names its image by a tag, which can move to other content under the same cache key.

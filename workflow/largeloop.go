@@ -9,7 +9,6 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/run/loops"
 	"github.com/weir-ml/weir/workflow/internal/cachekey"
 	"github.com/weir-ml/weir/workflow/internal/operator"
@@ -27,7 +26,7 @@ const (
 )
 
 var maxFailuresSetting = Setting{
-	Name: "max_failures", Since: edition.LargeLoops, Type: Type{Kind: Any},
+	Name: "max_failures", Type: Type{Kind: Any},
 	Doc: "For a loop ('each'): how many items may fail without failing the step, as a number such as 10 or a share such as 0.5%. " +
 		"One more failure stops the loop. The step's lists hold null for failed items, and ${steps.STEP.failures.count}, " +
 		"and likewise indexes, each and reasons, describe them. Default: all items run, and any failure fails the step.",
@@ -85,8 +84,6 @@ func (c *compiler) checkLoopSize(f syntax.Field, each any) {
 		c.Report(f.Value.Get("each").At, "each has at least %d values; the limit for a loop is %d", count, loops.MaxItems)
 	case count > sweep.MaxRuns && f.Value.Get("search") != nil:
 		c.Report(f.Value.Get("each").At, "each has %d values; the limit for a loop with 'search' is %d", count, sweep.MaxRuns)
-	case count > sweep.MaxRuns:
-		c.need.Add(edition.LargeLoops, fmt.Sprintf("a loop of more than %d items", sweep.MaxRuns))
 	}
 }
 

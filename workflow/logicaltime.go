@@ -7,7 +7,6 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/text/datetime/timetable"
 	"github.com/weir-ml/weir/workflow/internal/operator"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
@@ -22,12 +21,12 @@ const (
 
 var (
 	catchUpSetting = Setting{
-		Name: "catch_up", Since: edition.LogicalTime, Type: operator.OneOf(CatchUpAll, CatchUpLatest, CatchUpNone),
+		Name: "catch_up", Type: operator.OneOf(CatchUpAll, CatchUpLatest, CatchUpNone),
 		Doc: "Which scheduled times run after an outage or a pause: 'all' of them in order, only the 'latest', or 'none'. " +
 			"Default: the latest after an outage, and none after a pause.",
 	}
 	deadlineSetting = Setting{
-		Name: "deadline", Since: edition.LogicalTime, Type: Type{Kind: Duration, Range: operator.Between(1000, 366*24*3_600_000)},
+		Name: "deadline", Type: Type{Kind: Duration, Range: operator.Between(1000, 366*24*3_600_000)},
 		Doc: "Time limit for the whole run, such as 2h. It counts from the scheduled time, trigger or submission, so it includes the wait for the " +
 			"previous run and for capacity. At the deadline, the steps are canceled, failure handlers run, and the run fails. Default: no limit.",
 	}

@@ -6,11 +6,10 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/workflow"
 )
 
-func TestTimingFieldsAreCheckedAndNeedTheThirdEdition(t *testing.T) {
+func TestTimingFieldsAreChecked(t *testing.T) {
 	const step, cron = "steps: {x: {operator: command, with: {command: [a]}}}", `start: [{cron: "0 3 * * *"}], `
 	for fields, problem := range map[string]string{
 		"deadline: 2h, " + step:                        "",
@@ -23,8 +22,8 @@ func TestTimingFieldsAreCheckedAndNeedTheThirdEdition(t *testing.T) {
 		`steps: {x: {operator: command, cache: true, with: {command: [sh, -c, "ls $WEIR_RUN_DATE"]}}}`:                                              "use ${run.date} instead",
 		`steps: {x: {operator: command, cache: true, with: {command: [sh, -c, "ls $WEIR_RUN_DATE"], environment: {WEIR_RUN_DATE: "${run.date}"}}}}`: "",
 	} {
-		w, err := workflow.Compile("w.yaml", "{apiVersion: weir/v1, kind: Workflow, name: w, "+fields+"}", workflow.Options{})
-		if (err == nil) != (problem == "") || !strings.Contains(fmt.Sprint(err), problem) || (err == nil && w.Edition() != edition.Third) {
+		_, err := workflow.Compile("w.yaml", "{apiVersion: weir/v1, kind: Workflow, name: w, "+fields+"}", workflow.Options{})
+		if (err == nil) != (problem == "") || !strings.Contains(fmt.Sprint(err), problem) {
 			t.Errorf("%s: got %v, want %q", fields, err, problem)
 		}
 	}
@@ -41,12 +40,12 @@ func TestCachedStepsCannotReadTheTimeFromTheEnvironment(t *testing.T) {
 	}
 }
 
-func TestTimeArithmeticNeedsTheFourthEdition(t *testing.T) {
+func TestTimeArithmeticIsChecked(t *testing.T) {
 	compile := func(reference string) (*workflow.Workflow, error) {
 		return workflow.Compile("w.yaml", `{apiVersion: weir/v1, kind: Workflow, name: w, steps: {x: {operator: command, with: {command: ["`+reference+`"]}}}}`, workflow.Options{})
 	}
-	if w, err := compile("since ${run.date - 7d}"); err != nil || w.Edition() != edition.TimeArithmetic {
-		t.Errorf("it does not need edition 4; error %v", err)
+	if _, err := compile("since ${run.date - 7d}"); err != nil {
+		t.Error(err)
 	}
 	if _, err := compile("${run.date - 1.5d}"); !strings.Contains(fmt.Sprint(err), "${run.date - 1.5d}: invalid amount") {
 		t.Errorf("got error %v", err)

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/notify"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -29,8 +28,8 @@ func TestNotify(t *testing.T) {
 	run, child := new(weirv1.Run), &weirv1.Run{Parent: "R/loop/0"}
 	w.Fill(run)
 	w.Fill(child)
-	if got := notify.Describe(run.Notify); got != "oncall (failure, approval), chat (success)" || len(child.Notify) > 0 || w.Edition() != edition.Third {
-		t.Errorf("the run notifies %s, a child %v; edition %d", got, child.Notify, w.Edition())
+	if got := notify.Describe(run.Notify); got != "oncall (failure, approval), chat (success)" || len(child.Notify) > 0 {
+		t.Errorf("the run notifies %s, a child %v", got, child.Notify)
 	}
 	for _, c := range []struct{ top, deploy, want string }{
 		{"notify: [{to: pager}]", "", "w.yaml:5:11: no destination pager"},

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/workflow/internal/cachekey"
 	"github.com/weir-ml/weir/workflow/internal/expression"
 	"github.com/weir-ml/weir/workflow/internal/operator"
@@ -28,13 +27,13 @@ var (
 		Setting{Name: "preinstalled", Type: Type{Kind: List, Items: &Type{Kind: Text, Pattern: `^[A-Za-z0-9][A-Za-z0-9._-]*$`, Form: "a package name without a version"}, AtMost: 100}, Doc: "Packages to take from the node's own interpreter, such as [torch]. They are neither locked nor installed, and the node's other packages are visible too."},
 	)
 	pythonSetting = Setting{
-		Name: "python", Since: edition.PythonEnvironments, Type: pythonType,
+		Name: "python", Type: pythonType,
 		Doc: "Python environment of a step that runs your code, such as {requirements: requirements.txt}. The requirements are locked at submission, " +
 			"and each node installs them once. A trained model keeps the environment of its step. Default: the workflow's 'python', or else the " +
 			"node's own interpreter. A sql step with 'engine: duckdb' defaults to an environment with only DuckDB. See docs/guides/environments.md.",
 	}
 	defaultPythonSetting = Setting{
-		Name: "python", Since: edition.PythonEnvironments, Type: pythonType,
+		Name: "python", Type: pythonType,
 		Doc: "Default Python environment of the steps in this file that run your code. A step's own 'python' replaces it.",
 	}
 )
@@ -79,7 +78,6 @@ func (c *compiler) compilePython(step *weirv1.Step, f syntax.Field) {
 	}
 	step.Python = c.readPython(n)
 	if step.Python != nil {
-		c.need.Add(edition.PythonEnvironments, "the setting python")
 		c.environments[step.Python.Name] = step.Python
 	}
 }

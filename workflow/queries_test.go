@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 )
 
 func TestCacheKeyOfQuery(t *testing.T) {
@@ -31,13 +30,12 @@ func TestDuckDBHasItsOwnLockedEnvironment(t *testing.T) {
 	for _, c := range []struct {
 		fields, settings, lock, requirements string
 		memory                               uint64
-		edition                              edition.Edition
 	}{
-		{"", "", "", "[]", defaultMemory, edition.Third},
-		{"", "engine: duckdb", "one", "[duckdb==2.0.1]", 1 << 30, edition.QueryEngines},
-		{"", "engine: duckdb", "two", "[duckdb==2.0.1]", 1 << 30, edition.QueryEngines},
-		{"resources: {memory: 2GiB}, ", "engine: duckdb", "one", "[duckdb==2.0.1]", 2 << 30, edition.QueryEngines},
-		{"python: {requirements: [own]}, ", "engine: duckdb", "three", "[own]", 1 << 30, edition.QueryEngines},
+		{"", "", "", "[]", defaultMemory},
+		{"", "engine: duckdb", "one", "[duckdb==2.0.1]", 1 << 30},
+		{"", "engine: duckdb", "two", "[duckdb==2.0.1]", 1 << 30},
+		{"resources: {memory: 2GiB}, ", "engine: duckdb", "one", "[duckdb==2.0.1]", 2 << 30},
+		{"python: {requirements: [own]}, ", "engine: duckdb", "three", "[own]", 1 << 30},
 	} {
 		w, err := compile(c.fields, c.settings)
 		if err != nil {
@@ -48,8 +46,8 @@ func TestDuckDBHasItsOwnLockedEnvironment(t *testing.T) {
 		step := run.Steps[0]
 		run.Code = []*weirv1.CodeFolder{{Name: step.Python.GetName(), Content: &weirv1.Content{Digest: c.lock}}}
 		key := ResultKey(run, step)
-		if fmt.Sprint(step.Python.GetRequirements()) != c.requirements || step.Groups[0].Resources.MemoryBytes != c.memory || w.Edition() != c.edition {
-			t.Errorf("%+v: got %v in edition %d", c, step, w.Edition())
+		if fmt.Sprint(step.Python.GetRequirements()) != c.requirements || step.Groups[0].Resources.MemoryBytes != c.memory {
+			t.Errorf("%+v: got %v", c, step)
 		}
 		if key == "" || keys[key] {
 			t.Errorf("%+v: the cache key %q is not its own", c, key)

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -68,15 +67,8 @@ func TestRefitMistakes(t *testing.T) {
 }
 
 // Workers of edition 5 cannot renumber skipped records, and its compiler gave a refit the numbers of the other step.
-func TestRefitWithSkipsIsRefusedInEditionFive(t *testing.T) {
-	w, err := workflow.Compile("refit.yaml", edit.First(refitSpec, "patience: 2", "fork: {skip_records: [{record: 7}]}"), workflow.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if w.Edition() != edition.RefitSkips {
-		t.Errorf("the workflow needs edition %d, want %d", w.Edition(), edition.RefitSkips)
-	}
-	_, err = workflow.DecodeTrain(`{"data": {"records": 10}, "refit": {}, "fork": {"skip_records": [{"record": 7}]}}`)
+func TestRefitWithSkipsNeedsItsOriginal(t *testing.T) {
+	_, err := workflow.DecodeTrain(`{"data": {"records": 10}, "refit": {}, "fork": {"skip_records": [{"record": 7}]}}`)
 	if err == nil || !strings.Contains(err.Error(), "would leave out the wrong ones") {
 		t.Errorf("the settings that edition 5 compiled: got %v", err)
 	}

@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 )
 
 // A deployment reserves no CPU unless the spec requests it. All other steps get the default resources.
@@ -109,8 +108,8 @@ func TestServersHaveTheirOwnPlacement(t *testing.T) {
 			got += fmt.Sprint(values, " ")
 		}
 		got += step.Groups[1].Spread
-		if got != want || w.Edition().Has(edition.ServerPlacement) == (servers == "{cpu: 1}") {
-			t.Errorf("%s: got %q in edition %d, want %q", servers, got, w.Edition(), want)
+		if got != want {
+			t.Errorf("%s: got %q, want %q", servers, got, want)
 		}
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/workflow/internal/operator"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
@@ -142,7 +141,6 @@ func (c *compiler) referToStep(path []string, at syntax.Span) (operator.Referent
 	sig := owner.signatures[path[1]]
 	kind, consumed, problem := sig.output(path[2:])
 	if problem != "" && owner.inHandler && len(path) == 3 && path[2] == reasonOutput {
-		c.need.Add(edition.FailureValues, "the reason of a failed step")
 		c.capture(owner, strings.Join(path, "."))
 		return operator.Referent{Kind: Text, FromStep: true, SameRun: owner == c}, true
 	}

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/workflow/internal/operator"
 	"github.com/weir-ml/weir/workflow/internal/search"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
@@ -20,12 +19,12 @@ const (
 )
 
 var samplerSetting = Setting{
-	Name: "sampler", Since: edition.AdaptiveSearch, Type: Type{Kind: Text, Choices: []string{"random", search.TPE}},
+	Name: "sampler", Type: Type{Kind: Text, Choices: []string{"random", search.TPE}},
 	Doc: "How the values of the trials are chosen. 'tpe' (tree-structured Parzen estimator, a form of Bayesian optimization) chooses them from " +
 		"the results of earlier trials. It requires 'samples' and 'best', and runs 4 trials at a time unless 'at_most' is set. Default: random.",
 }
 
-var pruneSetting = Setting{Name: "prune", Since: edition.AdaptiveSearch, Doc: "Stop unpromising trials by asynchronous successive halving (ASHA). " +
+var pruneSetting = Setting{Name: "prune", Doc: "Stop unpromising trials by asynchronous successive halving (ASHA). " +
 	"It works with any step that logs a metric while it runs. Requires 'best'.", Type: operator.ObjectOf(
 	Setting{Name: "metric", Required: true, Type: Type{Kind: Text, Pattern: bestPattern, Form: "'highest' or 'lowest' followed by a logged metric, such as lowest train.validation_log_loss"}, Doc: "Logged metric by which trials are compared, as STEP.METRIC after 'highest' or 'lowest'. Omit STEP if a trial has only one step."},
 	Setting{Name: "min_steps", Type: Type{Kind: Integer, Range: operator.AtLeast(1)}, Doc: "Training step of the first rung, at which trials are first compared. Default: the first step at which a trial logs the metric."},

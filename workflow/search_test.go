@@ -39,8 +39,8 @@ func TestSearchSettingsAreChecked(t *testing.T) {
 			}
 		case err != nil:
 			t.Errorf("%s: %v", c.fields, err)
-		case w.Steps()[0].Children.Search == nil || w.Edition() < 3:
-			t.Errorf("%s: compiled to %v in edition %d", c.fields, w.Steps()[0].Children, w.Edition())
+		case w.Steps()[0].Children.Search == nil:
+			t.Errorf("%s: compiled to %v", c.fields, w.Steps()[0].Children)
 		}
 	}
 }

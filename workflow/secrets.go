@@ -5,13 +5,12 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/text/lazyregexp"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
 var secretsSetting = Setting{
-	Name: "secrets", Since: edition.Secrets, Type: Type{Kind: Any},
+	Name: "secrets", Type: Type{Kind: Any},
 	Doc: "Team secrets to expose to the step's programs as environment variables, such as [HF_TOKEN], or {HF_TOKEN: research_token} to give " +
 		"the variable a different name. Create them with 'weir secret set'. Their values are masked in logs and are not part of the cache key.",
 }

@@ -9,7 +9,6 @@ import (
 	"github.com/expr-lang/expr/types"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/workflow/internal/airflow"
 	"github.com/weir-ml/weir/workflow/internal/expression"
 	"github.com/weir-ml/weir/workflow/internal/operator"
@@ -31,7 +30,7 @@ var stepType = withHints(airflow.StepHints, operator.WithFree(operator.ObjectOf(
 	Setting{Name: "search", Type: searchType, Doc: "For a loop ('each'): use random search, TPE, pruning or successive halving instead of a full grid search. With 'samples', a loop value can also be an interval such as 0.001..0.3, or log(0.001..0.3) for log-uniform sampling."},
 	Setting{Name: "resources", Type: resourcesType, Doc: "Resources for each process of the step."},
 	secretsSetting, pythonSetting, imageSetting,
-	Setting{Name: "where", Since: edition.Placement, Type: whereType, Doc: "Node selector: labels that a node must have to run the step, such as {gpu: h100, zone: a or b, name: not host3}. 'weir node ls' shows the labels, and 'weir node label' sets them. Default: any node with free capacity."},
+	Setting{Name: "where", Type: whereType, Doc: "Node selector: labels that a node must have to run the step, such as {gpu: h100, zone: a or b, name: not host3}. 'weir node ls' shows the labels, and 'weir node label' sets them. Default: any node with free capacity."},
 	Setting{Name: "retries", Type: Type{Kind: Integer, Range: operator.Between(0, 100)}, Doc: "Number of times the whole step is retried after a failure. Default: 1, or 0 for commands."},
 	Setting{Name: "restarts", Type: Type{Kind: Integer, Range: operator.Between(0, 10_000)}, Doc: "Number of times lost processes are replaced within one attempt. A worker or server whose work others take over does not count. The count is reset whenever a training job makes new progress, and when a command commits a higher step or saves a checkpoint with new content. A command that sets 'processes' restarts all of its processes together. Default: 10 for the train operator, 3 for commands that set 'processes', otherwise 0."},
 	Setting{Name: "timeout", Type: Type{Kind: Duration, Range: operator.AtLeast(1)}, Doc: "Time limit for one attempt, such as 30m. Default: no limit."},
@@ -56,17 +55,17 @@ const (
 var resourcesType = operator.ObjectOf(
 	Setting{Name: "cpu", Default: defaultCPU, Type: Type{Kind: Number, Range: operator.Between(0.001, 1024)}, Doc: "CPU cores reserved for the process, in increments of 0.001. Without this setting, a built-in model also trains on cores that no task has reserved. A deployment without this setting reserves none, because an idle model uses almost no CPU; under load, it gets the CPU share of 0.25 cores."},
 	Setting{Name: "memory", Default: int64(defaultMemory), Type: Type{Kind: Size, Range: operator.AtLeast(16 << 20)}, Doc: "Memory for the process, such as 256MiB. Workers default to 1GiB for a PyTorch module or DuckDB, and to 1GiB per replica in a replicate step. For parameter servers, and in steps that train with PyTorch or load a model, the default grows if the model needs more."},
-	Setting{Name: "disk", Since: edition.Placement, Type: Type{Kind: Size, Range: operator.AtLeast(1 << 20)}, Doc: "Limit on the scratch disk space of each process, such as 10GiB: its work directory, the inputs copied there, and $TMPDIR. A process that uses more is killed and its step fails. The space is not reserved. No limit by default."},
-	Setting{Name: "gpus", Since: edition.Placement, Type: Type{Kind: Integer, Range: operator.Between(0, 1024)}, Doc: "Number of GPUs reserved exclusively for the process. CUDA_VISIBLE_DEVICES and similar variables expose only these GPUs. Without this setting, no GPUs are visible. As an exception, if a command sets 'processes' with one GPU each, every process sees all GPUs of its gang on the node and must select one by LOCAL_RANK. Parameter servers get no GPUs."},
-	Setting{Name: "devices", Since: edition.Placement, Type: Type{Kind: Map, Items: &Type{Kind: Integer, Range: operator.Between(0, 1024)}, AtMost: 20}, Doc: "Custom devices, by the names that agents advertise, such as {fpga: 1}. $WEIR_DEVICES_FPGA then lists the indexes of the assigned devices."},
+	Setting{Name: "disk", Type: Type{Kind: Size, Range: operator.AtLeast(1 << 20)}, Doc: "Limit on the scratch disk space of each process, such as 10GiB: its work directory, the inputs copied there, and $TMPDIR. A process that uses more is killed and its step fails. The space is not reserved. No limit by default."},
+	Setting{Name: "gpus", Type: Type{Kind: Integer, Range: operator.Between(0, 1024)}, Doc: "Number of GPUs reserved exclusively for the process. CUDA_VISIBLE_DEVICES and similar variables expose only these GPUs. Without this setting, no GPUs are visible. As an exception, if a command sets 'processes' with one GPU each, every process sees all GPUs of its gang on the node and must select one by LOCAL_RANK. Parameter servers get no GPUs."},
+	Setting{Name: "devices", Type: Type{Kind: Map, Items: &Type{Kind: Integer, Range: operator.Between(0, 1024)}, AtMost: 20}, Doc: "Custom devices, by the names that agents advertise, such as {fpga: 1}. $WEIR_DEVICES_FPGA then lists the indexes of the assigned devices."},
 	Setting{Name: "servers", Type: serverResourcesType, Doc: "For train and replicate: resources and placement of the parameter servers, if they differ from the workers'."},
 )
 
 var serverResourcesType = operator.ObjectOf(
 	Setting{Name: "cpu", Type: Type{Kind: Number, Range: operator.Between(0.001, 1024)}, Doc: "CPU cores per server. Default: resources.cpu."},
 	Setting{Name: "memory", Type: Type{Kind: Size, Range: operator.AtLeast(16 << 20)}, Doc: "Memory per server, such as 4GiB. Default: resources.memory."},
-	Setting{Name: "where", Since: edition.ServerPlacement, Type: whereType, Doc: "Node selector for the servers, such as {capacity: on-demand}. The step's 'where' then applies only to the workers. {} allows any node. Default: the step's 'where'."},
-	Setting{Name: "spread", Since: edition.ServerPlacement, Type: Type{Kind: Text, Pattern: labelNamePattern, Form: "the key of a node label, such as zone"}, Doc: "Node label, such as zone, over whose values the servers and the copies of each partition are spread as far as capacity allows. Nodes without the label count as one value. Default: they are spread only over nodes."},
+	Setting{Name: "where", Type: whereType, Doc: "Node selector for the servers, such as {capacity: on-demand}. The step's 'where' then applies only to the workers. {} allows any node. Default: the step's 'where'."},
+	Setting{Name: "spread", Type: Type{Kind: Text, Pattern: labelNamePattern, Form: "the key of a node label, such as zone"}, Doc: "Node label, such as zone, over whose values the servers and the copies of each partition are spread as far as capacity allows. Nodes without the label count as one value. Default: they are spread only over nodes."},
 )
 
 // compileStep compiles one step. It returns nil after reporting a problem.
@@ -434,7 +433,7 @@ const (
 var searchType = operator.ObjectOf(
 	Setting{Name: "draws", Alias: "samples", Type: Type{Kind: Integer, Range: operator.Between(1, sweep.MaxRuns)}, Doc: "Number of combinations to sample for random search or TPE. The sample is determined by the run's seed. Default: all combinations."},
 	samplerSetting, pruneSetting,
-	Setting{Name: "halving", Since: edition.Halving, Type: Type{Kind: Boolean}, Doc: "Use successive halving to stop poorly performing training jobs early. All jobs run for 1/9 of their training steps. The best third of them continue until they have done 1/3 of their steps, and the best third of those run to completion. A job that finishes has the same result as without halving. Requires 'best' and exactly one training job: a train or replicate step."},
+	Setting{Name: "halving", Type: Type{Kind: Boolean}, Doc: "Use successive halving to stop poorly performing training jobs early. All jobs run for 1/9 of their training steps. The best third of them continue until they have done 1/3 of their steps, and the best third of those run to completion. A job that finishes has the same result as without halving. Requires 'best' and exactly one training job: a train or replicate step."},
 )
 
 // The forms of node labels and node selectors. In a selector, "*" matches any string.

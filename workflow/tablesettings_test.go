@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 )
 
 func compileTableStep(op, settings string) (*Workflow, error) {
@@ -16,31 +15,6 @@ inputs: {data: {type: file, default: a.csv}}
 steps:
   only: {operator: `+op+`, with: {data: "${inputs.data}", `+settings+`}}
 `, Options{})
-}
-
-func TestTypedSettingsRequireTheirEdition(t *testing.T) {
-	for _, c := range []struct {
-		operator, settings string
-		want               edition.Edition
-	}{
-		{"split", "label: y, normalize: standard", edition.First},
-		{"split", "label: y, normalize: robust", edition.RobustScaling},
-		{"transform", "new: {m: month(time)}, where: text > 3", edition.Tables},
-		{"transform", `new: {m: "month(at, DMY)"}`, edition.TypedFormulas},
-		{"transform", "where: text(a) < b", edition.TypedFormulas},
-		{"transform", "sort: [a], unique: [b], sort_first: true", edition.TypedFormulas},
-		{"transform", "unique: [exact], group: [exact]", edition.Tables},
-		{"transform", "unique: [exact(a)]", edition.ExactKeys},
-		{"transform", "group: [b, exact(a)]", edition.ExactKeys},
-		{"transform", `join: [{data: "${inputs.data}", on: "b, a = exact(c)"}]`, edition.ExactKeys},
-		{"check", "expect: [time(a) < b]", edition.TypedFormulas},
-	} {
-		if w, err := compileTableStep(c.operator, c.settings); err != nil {
-			t.Errorf("%s: %v", c.settings, err)
-		} else if w.Edition() != c.want {
-			t.Errorf("%s requires edition %d, want %d", c.settings, w.Edition(), c.want)
-		}
-	}
 }
 
 // Released coordinators reject normalize: robust when the step starts, and all coordinators must compute the same state.

@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/training/settings"
 	"github.com/weir-ml/weir/workflow/internal/expression"
 	"github.com/weir-ml/weir/workflow/internal/operator"
@@ -57,7 +56,6 @@ func (s scopedStep) config() map[string]any {
 func (s scopedStep) checkTraining(warnings *syntax.Reporter) {
 	with := s.with()
 	known := s.features(with)
-	s.requireEdition(known)
 	for _, v := range settings.Check(known, settings.Mistake, settings.Conflict, settings.LateConflict, settings.Risk, settings.NoEffect) {
 		at := syntax.LocateSetting(with, v.Feature.Setting, with.At)
 		switch {
@@ -75,19 +73,6 @@ func (s scopedStep) checkTraining(warnings *syntax.Reporter) {
 			s.scope.Report(at, "%v", v)
 			return // The other violations often have the same cause.
 		}
-	}
-}
-
-// requireEdition records the edition that a job needs for a combination of settings that are each older.
-func (s scopedStep) requireEdition(known settings.Features) {
-	if !known.Has(settings.Sharding) {
-		return
-	}
-	if known[settings.Validation] != settings.Absent {
-		s.scope.need.Add(edition.ShardedValidation, "validation with model_parallel")
-	}
-	if known[settings.WarmStart] != settings.Absent {
-		s.scope.need.Add(edition.ShardedWarmStarts, "a warm start with model_parallel")
 	}
 }
 

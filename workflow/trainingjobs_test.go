@@ -173,20 +173,3 @@ func TestCompilerAgreesWithPackageModel(t *testing.T) {
 		}
 	}
 }
-
-func TestShardedValidationAndWarmStartsRequireEdition6(t *testing.T) {
-	const sharded = "model: {layers: [{type: dense, units: 4}]}, model_parallel: {shards: 2}, "
-	for setting, want := range map[string]bool{
-		"epochs: 2": false,
-		`validation: "${steps.split.validation}"`: true,
-		`from: "${steps.choose.model}"`:           true,
-	} {
-		w, err := Compile("job.yaml", jobSpec("label: y, validation: 0.1", sharded+setting, ""), Options{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if w.Edition().Has(6) != want {
-			t.Errorf("%s requires edition %d", setting, w.Edition())
-		}
-	}
-}

@@ -26,7 +26,6 @@ type sniffer struct {
 	ctx    context.Context // stored because directory.Walk takes no context
 	open   dataloader.Opener
 	pathOf func(name string) string
-	which  selection
 	// acceptsUnknown makes every file of no known format a data file, unless it is auxiliary, incomplete or an image.
 	acceptsUnknown bool
 
@@ -37,9 +36,9 @@ type sniffer struct {
 	err          error                     // the first read error
 }
 
-func newSniffer(ctx context.Context, open dataloader.Opener, pathOf func(name string) string, which selection) *sniffer {
+func newSniffer(ctx context.Context, open dataloader.Opener, pathOf func(name string) string) *sniffer {
 	return &sniffer{
-		ctx: ctx, open: open, pathOf: pathOf, which: which,
+		ctx: ctx, open: open, pathOf: pathOf,
 		ranks: make(map[string]directory.Rank), hasParquet: make(map[string]bool), numOthers: make(map[string]int),
 	}
 }
@@ -61,7 +60,7 @@ func (s *sniffer) rank(name string) directory.Rank {
 	switch {
 	case s.acceptsUnknown && directory.MayBeParquet(name) && !dataloader.IsImage(name):
 		s.ranks[name] = directory.Always
-	case s.isCandidate(name) && s.isParquet(name):
+	case isCandidate(name) && s.isParquet(name):
 		s.ranks[name] = directory.Always
 	case !directory.IsAuxiliary(name):
 		s.unrecognized = append(s.unrecognized, name)
@@ -69,16 +68,9 @@ func (s *sniffer) rank(name string) directory.Rank {
 	return s.ranks[name]
 }
 
-// isCandidate reports whether the selection judges a file by its content.
-func (s *sniffer) isCandidate(name string) bool {
-	switch s.which {
-	case namedFiles:
-		return false
-	case bareFiles:
-		return isBare(name)
-	default:
-		return isBare(name) || (directory.MayBeParquet(name) && !dataloader.IsImage(name))
-	}
+// isCandidate reports whether a file is judged by its content.
+func isCandidate(name string) bool {
+	return isBare(name) || (directory.MayBeParquet(name) && !dataloader.IsImage(name))
 }
 
 func (s *sniffer) isParquet(name string) bool {

@@ -7,7 +7,6 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
-	"github.com/weir-ml/weir/internal/edition"
 )
 
 func TestParquetIsRecognizedWithoutAnExtension(t *testing.T) {
@@ -35,10 +34,6 @@ func TestParquetIsRecognizedWithoutAnExtension(t *testing.T) {
 		}
 	}
 
-	mixed := writeTree(t, tree{"0": one, "1.parquet": two})
-	if got, err := readAs(t, edition.BareParquet-1, submit(t, mixed), mixed, dataloader.ReadOptions{}); err != nil || got.String() != "x\n2" {
-		t.Errorf("an earlier edition reads %q, %v", got, err)
-	}
 	texts := writeTree(t, tree{"spam/1": "buy", "ham/2": "hello"})
 	if records, err := source.New(nil, nil).Records(t.Context(), texts, "label"); err != nil || len(records.Files) != 2 {
 		t.Errorf("a directory of documents has %d records: %v", len(records.Files), err)

@@ -148,11 +148,6 @@ func Includes(name, file string) bool {
 	return len(Select(name, []*weirv1.InputFile{{Path: file}})) > 0
 }
 
-// Matches is like Includes, but excludes files in subdirectories.
-func Matches(name, file string) bool {
-	return name == file || glob.Match(name, file) || inDirectory(name, file)
-}
-
 // Select returns the files of a run that a name referred to, including all files below a directory that it matches.
 // Like Find, it prefers the literal interpretation of the name, so "day[1].csv" does not also select "day1.csv".
 func Select(name string, files []*weirv1.InputFile) (selected []*weirv1.InputFile) {

@@ -67,12 +67,6 @@ func (l *lister) addDirectory(ctx context.Context, root string, tree directory.T
 	var names []string
 	pathOf := l.pathsBelow(root)
 	switch {
-	case l.which == topFiles:
-		names, _, err = tree.List(".")
-		names = slices.DeleteFunc(slices.Clone(names), func(name string) bool { return rank(name) != directory.Always })
-		if format != nil {
-			l.Warnings = append(l.Warnings, unappliedLog(root, format))
-		}
 	case format == nil && l.which == streamFiles:
 		names, err = committedSoFar(root, tree, func(name string) (io.ReadCloser, error) { return l.open(ctx, pathOf(name)) })
 	case format == nil:
@@ -106,10 +100,10 @@ func unappliedLog(root string, format *directory.Format) string {
 }
 
 func (l *lister) walk(ctx context.Context, root string, tree directory.Tree, pathOf func(name string) string) ([]string, error) {
-	s := newSniffer(ctx, l.open, pathOf, l.which)
+	s := newSniffer(ctx, l.open, pathOf)
 	found, hasTable, err := s.walk(root, tree)
 	if err == nil && l.which == statedFiles && !hasTable { // Only then has a run recorded the other files; see allFiles.
-		s = newSniffer(ctx, l.open, pathOf, l.which)
+		s = newSniffer(ctx, l.open, pathOf)
 		s.acceptsUnknown = true
 		found, _, err = s.walk(root, tree)
 	}
@@ -132,9 +126,6 @@ func (l *lister) walk(ctx context.Context, root string, tree directory.Tree, pat
 	if len(found.Merged) > 1 {
 		l.Warnings = append(l.Warnings, fmt.Sprintf("%s: the subdirectories %s are read as one table; to read only one, specify its path",
 			root, abbreviate(found.Merged)))
-	}
-	if l.which == namedFiles || l.which == bareFiles {
-		return found.Files, nil
 	}
 	return l.committed(ctx, root, tree, pathOf, found.Files)
 }
@@ -204,7 +195,7 @@ func (l *lister) checkEnclosing(ctx context.Context, name, dir string, isExplici
 			}
 			switch {
 			case l.applyEnclosingLog(ctx, name, dir, format, files):
-			case isExplicit || l.which == topFiles || format == directory.Delta || format == directory.SparkSink:
+			case isExplicit || format == directory.Delta || format == directory.SparkSink:
 				l.Warnings = append(l.Warnings, unappliedLog(dir, &format))
 			default:
 				l.Unsupported = unsupportedError(dir, &format)

@@ -27,9 +27,6 @@ type selection int
 
 const (
 	tableFiles       selection = iota // see directory.Walk
-	bareFiles                         // tableFiles as before edition.ParquetByContent and edition.CommittedFiles
-	namedFiles                        // tableFiles judged by their names alone, as before edition.BareParquet
-	topFiles                          // the data files directly in the directory, as before edition.TableDirectories
 	allFiles                          // tableFiles if any is certainly a table, and otherwise all that are not hidden
 	statedFiles                       // tableFiles if any is certainly a table, and otherwise also the files of unknown formats
 	streamFiles                       // see directory.Every
@@ -75,7 +72,7 @@ func (f *Files) Records(ctx context.Context, name, label string) (t Table, err e
 		return dataloader.IsImage(name) && (label == "" || strings.Contains(name, "/"))
 	})
 	f.access.expect(paths)
-	found, isTable, err := newSniffer(ctx, f.Open, members.pathOf, tableFiles).walk(dirs[0], members.tree())
+	found, isTable, err := newSniffer(ctx, f.Open, members.pathOf).walk(dirs[0], members.tree())
 	if err != nil || isTable || (len(found.Files) > 0 && !hasImages) {
 		return t, nil // Table reports the error.
 	}

@@ -40,7 +40,7 @@ func lostData(s *sniffer, tree directory.Tree, found directory.Result) (lost []s
 		stems[stemOf(file)], series[seriesOf(file)] = true, true
 	}
 	partitions := enclosingPartitions(found.Files)
-	below := newSniffer(s.ctx, s.open, s.pathOf, s.which) // Its findings and errors are not those of the table.
+	below := newSniffer(s.ctx, s.open, s.pathOf) // Its findings and errors are not those of the table.
 	isTable := func(file string) bool {
 		fileRank := below.rank(file)
 		return fileRank == directory.Always || (fileRank == directory.Fallback && path.Ext(file) == path.Ext(found.Files[0]))
@@ -165,7 +165,7 @@ func (l *lister) reportAmbiguous(name string, paths []string) {
 func (l *lister) applyEnclosingLog(ctx context.Context, name, root string, format directory.Format, log []string) bool {
 	isStream := l.which == streamFiles
 	selectsFiles := format == directory.SparkSink || format == directory.Databricks
-	if l.which == topFiles || (isStream && !selectsFiles) || slices.Equal(segments(name), segments(l.Paths[0])) {
+	if (isStream && !selectsFiles) || slices.Equal(segments(name), segments(l.Paths[0])) {
 		return false
 	}
 	var names []string

@@ -44,7 +44,7 @@ func (f *Files) Table(ctx context.Context, e edition.Edition, p dataloader.Prepa
 	if p.Format != "" {
 		return f.table(ctx, e, statedFiles, p, names)
 	}
-	t, err := f.table(ctx, e, selectionOf(e), p, names)
+	t, err := f.table(ctx, e, tableFiles, p, names)
 	if errors.Is(err, errNoData) && p.Trained != nil {
 		return f.table(ctx, e, statedFiles, p, names)
 	}
@@ -73,12 +73,9 @@ func (f *Files) table(ctx context.Context, e edition.Edition, which selection, p
 	if len(names) > 1 {
 		root = CommonDirectory(names)
 	}
-	if !e.Has(edition.SniffedFiles) {
-		return t, t.checkOldEdition(root)
-	}
 	for _, file := range t.Files {
 		if file.Options != nil && file.Options.Schema != nil {
-			file.Options.OnlySchema = e.Has(edition.DeltaSchemaColumns)
+			file.Options.OnlySchema = true
 		}
 	}
 	addPartitions(root, t.Files)
@@ -92,46 +89,17 @@ func (f *Files) table(ctx context.Context, e edition.Edition, which selection, p
 
 const upgradeAdvice = "this run uses an earlier edition; upgrade all nodes and submit it again"
 
-// checkOldEdition returns an error or adds a note for input that earlier editions cannot read.
-func (t *Table) checkOldEdition(root string) error {
-	for _, file := range t.Files {
-		if dataloader.RankOf(file.Path) == int(directory.Fallback) {
-			return fmt.Errorf("%s: this file format requires Weir edition %d, but %s", file.Path, edition.SniffedFiles, upgradeAdvice)
-		}
-	}
-	if len(partitionsOf(root, t.Files[0].Path)) > 0 {
-		t.Notes = append(t.Notes, fmt.Sprintf("%s: key=value directories are not read as columns, because %s", root, upgradeAdvice))
-	}
-	return nil
-}
-
-func selectionOf(e edition.Edition) selection {
-	switch {
-	case e.Has(edition.ParquetByContent) && e.Has(edition.CommittedFiles):
-		return tableFiles
-	case e.Has(edition.BareParquet):
-		return bareFiles
-	case e.Has(edition.TableDirectories):
-		return namedFiles
-	}
-	return topFiles
-}
-
 func (f *Files) addFiles(ctx context.Context, t *Table, name string, which selection) error {
 	var paths []string
-	flat := which == topFiles
 	seen := make(map[string]bool) // Two inputs may include the same file.
 	for _, file := range Select(name, f.submitted) {
-		if path := file.GetPath(); !seen[path] && (!flat || Matches(name, path)) {
+		if path := file.GetPath(); !seen[path] {
 			seen[path], paths = true, append(paths, path)
 		}
 	}
 	isListed := len(paths) == 0
 	if isListed {
 		listing, err := f.list(ctx, name, which)
-		if err != nil && flat && len(Select(name, f.submitted)) > 0 {
-			return fmt.Errorf("%s: reading subdirectories requires Weir edition %d, but %s", name, edition.TableDirectories, upgradeAdvice)
-		}
 		if listing.unlogged != nil && !t.edition.Has(edition.CompleteTables) {
 			listing.Paths = listing.unlogged
 			listing.Warnings = []string{fmt.Sprintf("%s: the table is read without its log, because %s", name, upgradeAdvice)}
@@ -143,9 +111,6 @@ func (f *Files) addFiles(ctx context.Context, t *Table, name string, which selec
 	}
 	f.access.expect(paths)
 	files, dirs, dirContents := groupByDirectory(name, paths)
-	if flat {
-		files, dirs = paths, nil
-	}
 	for _, path := range files {
 		t.Files = append(t.Files, f.describe(path, nil))
 	}

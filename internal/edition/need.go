@@ -1,6 +1,6 @@
 package edition
 
-// Need is the oldest edition that supports a workflow or a deployment. The zero value requires no particular edition.
+// Need is the edition that a workflow or a deployment requires. It is zero if the last release supports it.
 type Need struct {
 	Edition Edition
 	// Feature names the first feature that requires the edition, such as "the operator sql".

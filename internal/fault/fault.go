@@ -117,8 +117,8 @@ func ParsePeer(peer string) (role Role, index int, err error) {
 	return role, index, nil
 }
 
-// String returns the format that Parse accepts, such as "stop=5s@held:72". A kill at Published uses the legacy form
-// "version=72", which processes of earlier releases understand.
+// String returns the format that Parse accepts, such as "stop=5s@held:72". A kill at Published has the short form
+// "version=72".
 func (f Fault) String() string {
 	if f.Kind == Kill && f.Point == Published {
 		return "version=" + strconv.FormatUint(f.Version, 10)

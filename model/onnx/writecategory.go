@@ -3,7 +3,7 @@ package onnx
 import (
 	"slices"
 
-	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/internal/model/onnxpb"
 	"github.com/weir-ml/weir/model"
 )
@@ -67,7 +67,7 @@ func (w *writer) columns(categories []model.Category) map[string]string {
 	w.vocabularies = make(map[string][]string)
 	for _, column := range model.Columns(categories) {
 		strs := w.vocabulary(column, terms[column])
-		keys, indexes := lookupKeys(strs, w.bundle.Schema.Edition.Has(edition.EqualValues))
+		keys, indexes := lookupKeys(strs, w.bundle.Schema.Edition.Has(encoding.EqualValues))
 		if slices.ContainsFunc(terms[column], isExact) { // The term tells spellings apart, so each needs its own index.
 			for i := len(strs); i < len(keys); i++ {
 				strs, indexes[i] = append(strs, string(keys[i])), int64(i)

@@ -77,7 +77,7 @@ func (r *Relief) Decide(a *Analysis, members []Member, now time.Time) (changes [
 			reporting++
 		}
 	}
-	canRebalance := !a.job.KeepsReplicas && !a.job.IsModelParallel && reporting == len(a.workers) // Workers of earlier releases report nothing.
+	canRebalance := !a.job.KeepsReplicas && !a.job.IsModelParallel && reporting == len(a.workers)
 	for _, m := range members {
 		s := samples[place{m.Slot, m.Node}]
 		if s == nil || s.seconds == 0 {

@@ -295,7 +295,7 @@ func (a *Analysis) checkpoints() finding {
 	return f
 }
 
-// checkpointRemedy names the setting that has caused most checkpoints. Workers of earlier releases report no causes.
+// checkpointRemedy names the setting that has caused most checkpoints. A stored profile may lack the causes.
 func (a *Analysis) checkpointRemedy() string {
 	switch requests := a.record.Checkpoints; {
 	case requests == nil || requests.BySteps > requests.ByTime:

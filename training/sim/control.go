@@ -71,7 +71,7 @@ func (c *control) submit(copies int, isHosted bool) {
 		}}}, "")
 	}
 	if isHosted {
-		run.Edition, run.LogFormat, copies = uint32(edition.Hosting), state.Format, 0
+		run.Edition, run.LogFormat, copies = uint32(edition.Newest), state.Format, 0
 	}
 	for i := range 4 {
 		if isHosted && i > 0 {

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/model/boost"
 )
 
@@ -49,7 +48,7 @@ func TestFindsEntities(t *testing.T) {
 			return fmt.Sprintf("%s,%.3f,%.3f", strings.TrimPrefix(fmt.Sprint(i/6), "0"), r.Float64(), r.Float64())
 		}, nil, "", true},
 	} {
-		p, err := Options{Label: "y", Edition: edition.Newest, Settings: c.settings}.New("a.csv", inspect(t, c.header, c.record))
+		p, err := Options{Label: "y", Settings: c.settings}.New("a.csv", inspect(t, c.header, c.record))
 		if err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
@@ -65,14 +64,14 @@ func TestFindsEntities(t *testing.T) {
 func TestAdoptKeepsChosenColumns(t *testing.T) {
 	profile := table(1000, numberColumn("x", 0), textColumn("note", 1000, 9), numberColumn("y", 0))
 	for settings, wantTrees := range map[string]bool{"split.holdout": true, "split.categories": false, "split.ignore": false} {
-		p, err := Options{Edition: edition.Newest, Settings: map[string]string{settings: "[]"}}.New("a.csv", profile)
+		p, err := Options{Settings: map[string]string{settings: "[]"}}.New("a.csv", profile)
 		if err != nil {
 			t.Fatal(err)
 		}
 		p.Adopt(Leaderboard{
 			Entries: []Entry{{Model: "linear", Loss: 2, Training: new(p.Training)}, {Model: "trees", Skipped: "lists"}},
 			Reduced: []Entry{{Model: "trees", Loss: 1, Training: &Training{Trees: new(boost.Params)}, Without: []string{"words(note)"}}},
-		}, edition.Newest)
+		})
 		if (p.Training.Trees != nil) != wantTrees || (len(p.Ignore) == 1) != wantTrees || (len(p.Categories) == 0) != wantTrees {
 			t.Errorf("%s: got %+v, ignoring %v", settings, p.Training, p.Ignore)
 		}

@@ -6,15 +6,11 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/edition"
 )
 
 // ForFiles returns a proposal for a directory in which each file is one record, given the number of files by class.
 // Only a PyTorch module can read them, so it needs Overrides.Class.
 func (o Options) ForFiles(data string, classes map[string]int) (*Proposal, error) {
-	if !o.Edition.Has(edition.RawRecords) {
-		return nil, fmt.Errorf("%s: a directory of files requires Weir edition %d; upgrade all nodes", data, edition.RawRecords)
-	}
 	if len(classes) < 2 {
 		return nil, fmt.Errorf("%s: all files are in one subdirectory, so there is nothing to predict; give each class its own", data)
 	}
@@ -27,7 +23,7 @@ func (o Options) ForFiles(data string, classes map[string]int) (*Proposal, error
 		Data: data, Label: o.Label, Classes: len(classes), Declared: true,
 		Training: Training{Epochs: fileEpochs, Batch: minBatch / replicas, Replicas: replicas},
 	}
-	p.Bar = p.baseline(label, records, o.Edition)
+	p.Bar = constantBaseline
 	return p, nil
 }
 

@@ -3,12 +3,10 @@ package proposal
 import (
 	"strings"
 	"testing"
-
-	"github.com/weir-ml/weir/internal/edition"
 )
 
 func TestWorkflowForADirectoryOfFiles(t *testing.T) {
-	options := Options{Label: "animal", Edition: edition.Newest}
+	options := Options{Label: "animal"}
 	p, err := options.ForFiles("photos", map[string]int{"cat": 10, "dog": 10})
 	if err != nil {
 		t.Fatal(err)

@@ -9,8 +9,6 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/text/lazyregexp"
 )
 
@@ -138,21 +136,8 @@ type Baseline struct {
 	Condition, Why string
 }
 
-func (p *Proposal) baseline(label dataloader.Column, records int, e edition.Edition) Baseline {
-	if e.Has(edition.Reports) {
-		return Baseline{"steps.evaluate.beats_baseline", "The baseline is the best constant prediction for the test set."}
-	}
-	// Earlier editions do not score a constant prediction on the test set, so the constant's score on the whole table is
-	// used instead.
-	if p.Deviation > 0 {
-		stddev := humanize.ThreeDigits(p.Deviation)
-		return Baseline{"steps.evaluate.rmse < " + stddev, "Baseline: always predicting the mean has an RMSE of " + stddev + "."}
-	}
-	loss := humanize.ThreeDigits(baselineLogLoss(label, records-label.Missing))
-	return Baseline{
-		"steps.evaluate.log_loss < " + loss, "Baseline: predicting the class frequencies has a log loss of " + loss + ". You can also use accuracy or auc.",
-	}
-}
+// constantBaseline is the usual condition.
+var constantBaseline = Baseline{"steps.evaluate.beats_baseline", "The baseline is the best constant prediction for the test set."}
 
 // strictBaseline is the condition for a model that may have learned nothing, and could beat the baseline by chance. It
 // requires a likelihood ratio of e³, about 20, on the test set; see Leaderboard.isClearWin.
@@ -162,22 +147,4 @@ func (p *Proposal) strictBaseline() Baseline {
 		condition = "steps.evaluate.rmse < steps.evaluate.baseline * (1 - 3 / steps.evaluate.records)"
 	}
 	return Baseline{condition, "The model comparison found no clear signal, so the model must beat the best constant by more than chance."}
-}
-
-// baselineLogLoss returns the log loss of predicting the class frequencies, which is their entropy. A profile lists
-// only the most frequent classes. The others are assumed to be equally frequent, which errs toward a lenient baseline.
-func baselineLogLoss(label dataloader.Column, records int) (loss float64) {
-	rest := records
-	add := func(n, classes int) {
-		if n > 0 {
-			fraction := float64(n) / float64(records)
-			loss -= fraction * math.Log(fraction/float64(classes))
-		}
-	}
-	for _, class := range label.Frequent {
-		add(class.Records, 1)
-		rest -= class.Records
-	}
-	add(rest, max(label.Distinct-len(label.Frequent), 1))
-	return loss
 }

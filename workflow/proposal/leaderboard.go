@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
@@ -98,7 +97,7 @@ func (l Leaderboard) merged() Leaderboard {
 
 // Adopt replaces the proposed model by the best one on a leaderboard that the edition can train, if there is any. If that
 // model is not clearly better than a constant, it adds a warning and tightens the condition for deployment.
-func (p *Proposal) Adopt(l Leaderboard, e edition.Edition) {
+func (p *Proposal) Adopt(l Leaderboard) {
 	if l.Recoded != nil && p.recode(l.Recoded.Categorical) {
 		l = *l.Recoded
 	}
@@ -113,12 +112,6 @@ func (p *Proposal) Adopt(l Leaderboard, e edition.Edition) {
 		l.Reduced = nil
 	}
 	l = l.merged()
-	for i, entry := range l.Entries {
-		if entry.Training != nil && entry.Training.Trees != nil && !e.Has(edition.Trees) {
-			l.Entries[i] = Entry{Model: entry.Model, Skipped: fmt.Sprintf("requires Weir edition %d", edition.Trees)}
-			p.Warnings = append(p.Warnings, fmt.Sprintf("trees were not considered, because they require Weir edition %d; upgrade all nodes", edition.Trees))
-		}
-	}
 	best := l.winner()
 	if best < 0 {
 		return
@@ -131,9 +124,7 @@ func (p *Proposal) Adopt(l Leaderboard, e edition.Edition) {
 	p.warnOfEstimate(l, l.Entries[best])
 	for _, entry := range l.Entries {
 		if entry.Training == nil && entry.Skipped == "" && !l.isClearWin(l.Entries[best], entry.Loss) {
-			if e.Has(edition.Reports) {
-				p.Bar = p.strictBaseline()
-			}
+			p.Bar = p.strictBaseline()
 			p.Warnings = append(p.Warnings, fmt.Sprintf("no model was clearly better than a constant prediction (%s %s, against %s, on %s); "+
 				"the columns may not predict %s, so check the label, or add columns or records",
 				l.Metric, formatLoss(l.Entries[best].Loss), formatLoss(entry.Loss), humanize.Amount(l.Records, "record"), oneLine(p.Label)))

@@ -4,7 +4,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/model/boost"
 )
 
@@ -32,7 +31,7 @@ func TestAWinMustExceedChance(t *testing.T) {
 			c.board.Entries = append(c.board.Entries, Entry{Model: "network", Loss: c.loss, Training: new(p.Training)})
 		}
 		c.board.Entries = append(c.board.Entries, Entry{Model: "constant", Loss: 1})
-		p.Adopt(c.board, edition.Newest)
+		p.Adopt(c.board)
 		text, err := p.WorkflowFor(Overrides{Name: "orders"})
 		if err != nil {
 			t.Fatal(err)

@@ -19,11 +19,11 @@ const maxMarkers = 50
 // profile. The setting applies to all columns and replaces the defaults. So the list repeats the defaults, and never
 // has a string that is an ordinary value in a column that the model uses.
 func (p *Proposal) proposeMarkers(o Options, profile *dataloader.Profile, labelIndex int) {
-	if !o.Edition.Has(edition.MoreMarkers) || o.Settings["split.missing_values"] != "" || o.Settings["split.missing"] != "" {
+	if o.Settings["split.missing_values"] != "" || o.Settings["split.missing"] != "" {
 		return
 	}
 	columns := o.groupColumns(profile, labelIndex)
-	defaults := model.NewMarkers(o.Edition, nil)
+	defaults := model.NewMarkers(edition.Newest, nil)
 	var keptDefaults, neededDefaults []string
 	for _, marker := range defaults.InNumbers() {
 		if !defaults.Placeholder(marker) || findValue(profile, columns.words, marker) == nil {

@@ -88,7 +88,7 @@ func TestRecurringMarkerIsProposedAsMissing(t *testing.T) {
 				skies, labels := []string{"clear", cmp.Or(c.sky, "cloudy")}, []string{"dry", cmp.Or(c.label, "wet")}
 				return fmt.Sprintf("%f,%s,%s,%s", r.Float64(), rain, skies[r.IntN(2)], labels[r.IntN(2)])
 			})
-			p, err := Options{Edition: edition.Newest, Settings: c.settings}.New("a.csv", profile)
+			p, err := Options{Settings: c.settings}.New("a.csv", profile)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -14,7 +14,6 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -84,9 +83,6 @@ type Proposal struct {
 	// Retrieval is set instead of Label for positives-only data, on which a model with a catalog is trained.
 	Retrieval *Retrieval
 
-	// FixedMemory is set if the default memory of a step does not grow to fit its model.
-	FixedMemory bool
-
 	Training Training
 	// Leaderboard is the comparison that Training won, or nil if a heuristic chose it.
 	Leaderboard *Leaderboard
@@ -101,7 +97,7 @@ type Decision struct{ What, Why string }
 
 // New returns a proposal for the newest edition. If label is empty, it chooses the label column, or proposes retrieval.
 func New(data string, profile *dataloader.Profile, label string) (*Proposal, error) {
-	return Options{Label: label, Edition: edition.Newest, AllowsRetrieval: true}.New(data, profile)
+	return Options{Label: label, AllowsRetrieval: true}.New(data, profile)
 }
 
 // Options are optional inputs of a proposal.
@@ -116,8 +112,6 @@ type Options struct {
 	Text []string
 	// Roles lists the weight and group columns, which are not features.
 	Roles []string
-	// Edition is the newest edition that the workflow may require.
-	Edition edition.Edition
 	// Class and Settings come from the Overrides that will be applied.
 	Class    string
 	Settings map[string]string
@@ -182,17 +176,14 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 		return nil, fmt.Errorf("%s: label column %s looks numeric, but %s; choose another with --label", data, target.Name, OddValues(target, profile.Records))
 	}
 	p := &Proposal{Data: data, Label: target.Name, Classes: target.Distinct, Header: profile.Header, MissingValues: profile.MissingValues}
-	p.FixedMemory = !o.Edition.Has(edition.FrozenBase)
 	// A model that the user specifies may not support elapsed times, and may give groups another meaning.
 	hasOwnModel := o.sets("train.model", "train.catalog", "split.categories")
-	p.usesElapsed = o.Edition.Has(edition.ElapsedTime) && o.Class == "" && !hasOwnModel
-	p.canRefit = o.Edition.Has(edition.Refits) && !o.sets("split.follow", "train.catalog", "train.data", "train.model.command", "train.model.class")
+	p.usesElapsed = o.Class == "" && !hasOwnModel
+	p.canRefit = !o.sets("split.follow", "train.catalog", "train.data", "train.model.command", "train.model.class")
 	p.hasFixedColumns = o.sets("split.categories", "split.ignore")
 	// A user's module may expect a fixed number of features.
 	p.keepsCounters = o.keepsCounters || o.Class != "" || o.sets("split.ignore", "train.model.class")
-	if o.Edition.Has(edition.RobustScaling) {
-		p.Normalize = "robust"
-	}
+	p.Normalize = "robust"
 	p.proposeMarkers(o, profile, labelIndex)
 	p.allowBadRecords(profile.Unreadable, profile.Errors...)
 	emptyLabelError := "column " + target.Name + ": the label is empty"
@@ -227,7 +218,7 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 	if !p.Ratings && !o.sets("split.group") {
 		entity, evidence := findEntity(profile, labelIndex, o.Roles)
 		hasOwnSplit := o.sets("split.hold_out", "split.holdout_rows", "split.follow")
-		p.useEntity(entity, evidence, o.Edition.Has(edition.ColumnRoles) && !hasOwnModel && !hasOwnSplit && !o.keepsEntity)
+		p.useEntity(entity, evidence, !hasOwnModel && !hasOwnSplit && !o.keepsEntity)
 	}
 	leaks := p.newLeakTest(profile, target)
 	var values valueCount
@@ -285,7 +276,7 @@ func (o Options) New(data string, profile *dataloader.Profile) (*Proposal, error
 			p.Training.Why, p.Training.Factors = "A bias for each user and item, because they have too few ratings to learn factors.", 0
 		}
 	}
-	p.Bar = p.baseline(target, profile.Records, o.Edition)
+	p.Bar = constantBaseline
 	p.warnOfRareClass(target, profile.Records)
 	p.findTrend(target, numeric)
 	return p, nil

@@ -8,7 +8,6 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -114,29 +113,19 @@ func TestLabels(t *testing.T) {
 	price.Numbers = &dataloader.Numbers{Min: 90_000, Max: 310_000, Deviation: 35_000}
 	stars := dataloader.Column{Name: "stars", Type: dataloader.TypeNumber, Distinct: 10, Numbers: &dataloader.Numbers{Min: 0.5, Max: 5, Deviation: 1.06}}
 	for name, c := range map[string]struct {
-		label dataloader.Column
-		want  []string
+		label    dataloader.Column
+		isNumber bool
 	}{
-		"half stars":         {stars, []string{"predict: number", "when: steps.evaluate.rmse < 1.06 #"}},
-		"repeated prices":    {price, []string{"predict: number", "when: steps.evaluate.rmse < "}},
-		"many classes":       {integerColumn("letter", 26), []string{"when: steps.evaluate.log_loss < "}},
-		"balanced classes":   {binaryLabel(500, 500), []string{"when: steps.evaluate.log_loss < 0.693 #"}},
-		"one in a hundred":   {binaryLabel(990, 10), []string{"when: steps.evaluate.log_loss < 0.056 #"}},
-		"eight whole values": {integerColumn("grade", 8), []string{"when: steps.evaluate.log_loss < 2.08 #"}},
+		"half stars":         {stars, true},
+		"repeated prices":    {price, true},
+		"many classes":       {integerColumn("letter", 26), false},
+		"balanced classes":   {binaryLabel(500, 500), false},
+		"one in a hundred":   {binaryLabel(990, 10), false},
+		"eight whole values": {integerColumn("grade", 8), false},
 	} {
-		profile := table(1000, numberColumn("price", 0), c.label)
-		if _, text := propose(t, profile); !strings.Contains(text, "when: steps.evaluate.beats_baseline #") {
-			t.Errorf("%s: the baseline is not that of the test set in\n%s", name, text)
-		}
-		p, err := Options{Edition: edition.Reports - 1}.New("orders.csv", profile)
-		if err != nil {
-			t.Fatal(err)
-		}
-		text := p.Workflow("orders")
-		for _, line := range c.want {
-			if !strings.Contains(text, line) {
-				t.Errorf("%s: %q is missing in\n%s", name, line, text)
-			}
+		_, text := propose(t, table(1000, numberColumn("price", 0), c.label))
+		if !strings.Contains(text, "when: steps.evaluate.beats_baseline #") || strings.Contains(text, "predict: number") != c.isNumber {
+			t.Errorf("%s: the kind of label or the baseline is wrong in\n%s", name, text)
 		}
 	}
 }
@@ -244,13 +233,12 @@ func TestClassesAreListedOnceIfTheirCaseDiffers(t *testing.T) {
 		InCase: []string{"YES", "Yes"}, InOneCase: []dataloader.ValueCount{{Value: "No", Records: 50}, {Value: "Yes", Records: 50}},
 	}
 	x := dataloader.Column{Name: "x", Type: dataloader.TypeNumber, Distinct: 90, Numbers: &dataloader.Numbers{Max: 1, Mean: 0.5, Deviation: 0.3}}
-	p, err := Options{Label: "y", Edition: edition.Reports - 1}.New("a.csv", table(100, x, outcome))
+	p, err := Options{Label: "y"}.New("a.csv", table(100, x, outcome))
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Two equally frequent classes have an entropy of log 2.
-	if text := p.Split(); (!strings.Contains(text, "classes: [No, Yes] #") && !strings.Contains(text, `classes: ["No", "Yes"] #`)) || p.Classes != 2 || !strings.Contains(p.Bar.Condition, "< 0.69") {
-		t.Errorf("%d classes, %s in\n%s", p.Classes, p.Bar.Condition, text)
+	if text := p.Split(); (!strings.Contains(text, "classes: [No, Yes] #") && !strings.Contains(text, `classes: ["No", "Yes"] #`)) || p.Classes != 2 {
+		t.Errorf("%d classes in\n%s", p.Classes, text)
 	}
 }
 

@@ -102,12 +102,9 @@ func TestOutliersIndexesAndDeclaredCategories(t *testing.T) {
 	if len(p.Categories) > 0 {
 		t.Errorf("categories: %v", p.Categories)
 	}
-	p, err := Options{Categorical: []string{"shop"}, Edition: 2}.New("a.csv", profile)
+	p, err := Options{Categorical: []string{"shop"}}.New("a.csv", profile)
 	if err != nil || !slices.Equal(p.Categories, []Decision{{What: "shop"}}) || profile.Columns[0].Categorical {
 		t.Fatalf("shop is not a category, or the profile has changed: %+v, %v", p, err)
-	}
-	if strings.Contains(p.Workflow("a"), "normalize: robust #") {
-		t.Error("nodes of edition 2 cannot run the workflow")
 	}
 	if got := p.ColumnWarnings(map[string]string{"split.categories": `["__index_level_0__"]`}); len(got) != 1 || !strings.Contains(got[0], "column shop") {
 		t.Errorf("with other categories: %q", got)

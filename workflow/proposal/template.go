@@ -182,9 +182,6 @@ seed: 1 # Deterministic: the same seed, data and settings produce the same model
   evaluate:
     operator: evaluate
     with: {data: "${steps.split.test}", model: "${steps.train.model}"}
-{{- if and .Class .FixedMemory}}
-    resources: {memory: 1GiB} # For PyTorch, in case the module cannot be exported to ONNX.
-{{- end}}
 {{- if .Refits}}
 
   # Trains the evaluated model again, with the same settings, on every record{{if .Order}} including the latest{{end}}.

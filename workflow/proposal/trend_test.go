@@ -7,8 +7,6 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/weir-ml/weir/internal/edition"
 )
 
 func TestWarnsOfATrend(t *testing.T) {
@@ -36,7 +34,7 @@ func TestWarnsOfATrend(t *testing.T) {
 		if p, text := propose(t, profile); !strings.Contains(text, "- elapsed(") || p.Warnings != nil {
 			t.Errorf("%s: want elapsed() and no warning in\n%s", name, text)
 		}
-		p, err := Options{Edition: edition.Third}.New("a.csv", profile)
+		p, err := Options{Settings: map[string]string{"train.model": "{}"}}.New("a.csv", profile)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/model"
 )
@@ -389,7 +389,7 @@ func (l *Layout) Class(text string) (string, error) {
 	if l.belowClass == "" {
 		l.belowClass, l.aboveClass = model.ThresholdClasses(*l.Threshold)
 	}
-	if l.Rules.Edition.Has(edition.BooleanNumbers) {
+	if l.Rules.Edition.Has(encoding.BooleanNumbers) {
 		text = model.BooleanAsInteger(text)
 	}
 	number, err := ParseNumber(text)

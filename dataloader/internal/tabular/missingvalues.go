@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/internal/text/datetime"
 	"github.com/weir-ml/weir/model"
 )
@@ -57,12 +57,12 @@ func (l *Layout) Number(field string) (float32, error) {
 	if err != nil && err != ErrMissing && l.Markers.Missing(strings.TrimSpace(field), true) {
 		return MissingNumber, ErrMissing
 	}
-	if err != nil && l.Rules.Edition.Has(edition.BooleanNumbers) {
+	if err != nil && l.Rules.Edition.Has(encoding.BooleanNumbers) {
 		if number := model.BooleanAsInteger(field); number != field {
 			return ParseNumber(number)
 		}
 	}
-	if err != nil && l.Rules.Edition.Has(edition.Amounts) {
+	if err != nil && l.Rules.Edition.Has(encoding.Amounts) {
 		if number := model.Amount(field); number != "" {
 			return ParseNumber(number)
 		}
@@ -76,7 +76,7 @@ func (l *Layout) Number(field string) (float32, error) {
 // DecimalAdvice returns a suffix for model.NumberAdvice that suggests the decimal and thousands separator settings. It
 // returns "" if these settings are not available for the file.
 func (l *Layout) DecimalAdvice() string {
-	if l.Transcoder == nil || !l.Edition.Has(edition.SniffedFiles) { // Only CSV files and sheets have a Transcoder.
+	if l.Transcoder == nil || !l.Edition.Has(encoding.SniffedFiles) { // Only CSV files and sheets have a Transcoder.
 		return ""
 	}
 	return `, or set read: {decimal: ","} for 1.234,5 or read: {thousands: ","} for 1,234.5`

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 )
 
 // RowReader is the RecordReader for row-oriented formats with typed values. A format implements only a FixedSource or a
@@ -279,7 +279,7 @@ func (r *RowReader) Fill(index int, v Value) error {
 	if r.Collect && v.Kind == List {
 		r.noteList(index, v.Str)
 	}
-	v.exact = r.Edition.Has(edition.EqualValues)
+	v.exact = r.Edition.Has(encoding.EqualValues)
 	r.Values[index] = v
 	r.everFilled[index] = true
 	r.filledColumns = append(r.filledColumns, index)

@@ -16,7 +16,7 @@ import (
 type Value struct {
 	Kind  Kind
 	Str   string // for String, Decimal and List; the JSON form of Nested
-	exact bool   // A Decimal keeps all its digits; see edition.EqualValues.
+	exact bool   // A Decimal keeps all its digits; see encoding.EqualValues.
 	Int   int64  // for Integer and Boolean
 	Float float64
 }

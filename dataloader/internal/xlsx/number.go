@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 )
 
 // A numberFormat specifies how a cell's style interprets the cell's number. Excel stores dates and times as numbers of
@@ -26,7 +26,7 @@ func (f numberFormat) text(value string, book *workbook) string {
 	x, err := strconv.ParseFloat(value, 64)
 	const day = 24 * time.Hour
 	const lastDay = 2_958_465 // 9999-12-31
-	hasDate := f == dateFormat || f == dateTimeFormat || (f == clockFormat && book.edition.Has(edition.ClockDates))
+	hasDate := f == dateFormat || f == dateTimeFormat || (f == clockFormat && book.edition.Has(encoding.ClockDates))
 	switch {
 	case err != nil, strings.Contains(value, "_"): // Only Go allows underscores in numbers.
 		return value

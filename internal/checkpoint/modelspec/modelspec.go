@@ -16,6 +16,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
@@ -71,15 +72,15 @@ func KeyOf(spec *weirv1.TaskSpec, config *workflow.TrainConfig) (string, error) 
 	if len(config.Embeddings) > 0 {
 		purpose = append(purpose, config.Embeddings)
 	}
-	if config.ModelParallel.Split == model.SplitPipeline && config.Data.Schema.Edition.Has(edition.ModulePipelines) {
+	if config.ModelParallel.Split == model.SplitPipeline && config.Data.Schema.Edition.Has(encoding.ModulePipelines) {
 		purpose = append(purpose, model.SplitPipeline)
 	}
 	// Only a job with several shards checks that its stages are isolated, and a retry may add shards.
-	if config.ModelParallel.Split == model.SplitPipeline && config.ModelParallel.Shards > 1 && config.Data.Schema.Edition.Has(edition.VerifiedModules) {
+	if config.ModelParallel.Split == model.SplitPipeline && config.ModelParallel.Shards > 1 && config.Data.Schema.Edition.Has(encoding.VerifiedModules) {
 		purpose = append(purpose, "sharded")
 	}
 	var from model.Exported // A warm start inherits the frozen tensors, and a retry may start from another model.
-	if json.Unmarshal(config.From, &from) == nil && from.Digest != "" && config.Data.Schema.Edition.Has(edition.FrozenBase) {
+	if json.Unmarshal(config.From, &from) == nil && from.Digest != "" && config.Data.Schema.Edition.Has(encoding.FrozenBase) {
 		purpose = append(purpose, from.Digest)
 	}
 	return Key(spec.GetTaskId(), purpose)

@@ -9,6 +9,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 )
 
 // directory is a source whose files are lists of record hashes, with the stream that reads it.
@@ -69,7 +70,7 @@ func TestRepeatedRecordsAreRecognized(t *testing.T) {
 		{name: "begins like a small one", records: slices.Concat(tiny[:1], fresh[:9]), removed: []string{"tiny"}, new: 10, warning: "replaces tiny"},
 		{name: "read within a record", records: slices.Concat(a[:39], fresh), removed: []string{"a"}, new: 69, warning: "repeats records of a"},
 	} {
-		for _, e := range []edition.Edition{edition.Third, edition.RecordsOnce} {
+		for _, e := range []edition.Edition{encoding.RecordsOnce - 1, encoding.RecordsOnce} {
 			d := &directory{Index: NewIndex(e), t: t}
 			d.add("a", a)
 			d.add("b", b)
@@ -78,7 +79,7 @@ func TestRepeatedRecordsAreRecognized(t *testing.T) {
 			for _, report := range d.Warnings(MaxAppend) {
 				s.Warning += report.Warning
 			}
-			if want := c; e == edition.Third && (c.known > 0 || c.problem != "") {
+			if want := c; e == encoding.RecordsOnce-1 && (c.known > 0 || c.problem != "") {
 				if s.Records != uint64(len(c.records)) || !strings.Contains(s.Warning, "trained on again") {
 					t.Errorf("%s, in edition 3: %v", c.name, s)
 				}

@@ -10,6 +10,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/internal/humanize"
 )
 
@@ -61,7 +62,7 @@ type Index struct {
 
 type indexedFile struct {
 	// last is the file's newest segment, and read is the segment that has the file's records, if any. Under
-	// edition.RecordsOnce, when a retry removes that segment, it moves from read to removed.
+	// encoding.RecordsOnce, when a retry removes that segment, it moves from read to removed.
 	last, read, removed *weirv1.Segment
 	// stamp is the version that last accounts for. It is nil if an earlier lead worker added last.
 	stamp *Stamp
@@ -105,7 +106,7 @@ func (x *Index) Update(l *Log) {
 		f.last, f.stamp = s, nil
 		switch {
 		case length(s) == 0:
-		case slices.Contains(l.State.GetRemoved(), s.Number) && x.edition.Has(edition.RecordsOnce):
+		case slices.Contains(l.State.GetRemoved(), s.Number) && x.edition.Has(encoding.RecordsOnce):
 			f.removed = s
 		default:
 			f.read = s
@@ -227,7 +228,7 @@ func (x *Index) Match(s *weirv1.Segment, scan *Scan) {
 	known := max(s.KnownRecords, o.Leading)
 	switch {
 	case o.Records == 0:
-	case !x.edition.Has(edition.RecordsOnce):
+	case !x.edition.Has(encoding.RecordsOnce):
 		s.Warning = repeats + ", and are trained on again; remove the file with 'weir run retry --without', or submit the workflow again"
 	case o.Records > o.Leading:
 		s.Problem = repeats + ", and the others lie between them; write the new records to a separate file"

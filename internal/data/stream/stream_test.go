@@ -14,6 +14,7 @@ import (
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 )
 
 // named returns segments of 10 bytes that were added at time 100. The digest of each is its name.
@@ -124,7 +125,7 @@ func TestRemovedFileIsReadAgainOnlyIfItChanges(t *testing.T) {
 		edition       edition.Edition
 		digest        string
 		again, report bool
-	}{{edition.Newest, "a", false, false}, {edition.Newest, "other", true, false}, {edition.Third, "other", false, true}} {
+	}{{edition.Newest, "a", false, false}, {edition.Newest, "other", true, false}, {encoding.RecordsOnce - 1, "other", false, true}} {
 		x := update(t, NewIndex(c.edition), named("a"), 1)
 		if report, err := x.Check("a", Stamp{10, 200}, func() (string, error) { return c.digest, nil }); err != nil || (report != nil) != c.report || (x.NumWaiting() == 1) != c.again {
 			t.Errorf("%+v: report %v, %d waiting, %v", c, report, x.NumWaiting(), err)

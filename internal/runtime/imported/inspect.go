@@ -48,8 +48,6 @@ type Found struct {
 	examples    map[string][]byte // see probe
 	modules     []string          // see response.Modules
 	outputs     []protocol.Tensor // for synthetic records
-	// namesScoresAsClasses makes Name treat independent scores as editions before edition.SavedSettings do.
-	namesScoresAsClasses bool
 }
 
 // CoupledNote describes how a model with Found.Coupled is served.
@@ -70,7 +68,7 @@ func InspectLocked(ctx context.Context, path, runtime, lock string) (*Found, err
 
 // inspectPath is Inspect for any model but a state dict.
 func (s Saved) inspectPath(ctx context.Context) (*Found, error) {
-	found, err := inspect(ctx, s.Path, s.Runtime, s.Lock, s.settings())
+	found, err := inspect(ctx, s.Path, s.Runtime, s.Lock)
 	if err != nil {
 		return nil, err
 	}
@@ -80,7 +78,7 @@ func (s Saved) inspectPath(ctx context.Context) (*Found, error) {
 	return found, nil
 }
 
-func inspect(ctx context.Context, path, runtime, lock string, settings map[string]string) (*Found, error) {
+func inspect(ctx context.Context, path, runtime, lock string) (*Found, error) {
 	if info, err := os.Lstat(filepath.Join(path, model.LockFile)); err == nil && info.Mode().IsRegular() && lock == "" {
 		lock = filepath.Join(path, model.LockFile)
 	}
@@ -89,13 +87,13 @@ func inspect(ctx context.Context, path, runtime, lock string, settings map[strin
 		return err == nil && !info.IsDir()
 	}
 	if (runtime == "" || runtime == foreign.Torch) && hasFile(TorchFile) {
-		return inspectTorch(ctx, path, lock, settings)
+		return inspectTorch(ctx, path, lock)
 	}
 	if (runtime == "" || runtime == foreign.Sklearn) && hasFile(pipelineFile) {
 		return inspectPipeline(ctx, path, lock, runtime == "")
 	}
 	if runtime == foreign.Transformers {
-		return inspectPretrained(ctx, path, lock, settings)
+		return inspectPretrained(ctx, path, lock)
 	}
 	if runtime == foreign.Sklearn {
 		return nil, fmt.Errorf("%s: runtime %s needs a directory with %s; pass the fitted model to weir.push in Python", path, runtime, pipelineFile)
@@ -112,7 +110,7 @@ func inspect(ctx context.Context, path, runtime, lock string, settings map[strin
 	}
 	file, err := findModel(path)
 	if runtime == "" && err != nil && len(findPretrained(path)) > 0 {
-		return inspectPretrained(ctx, path, lock, settings)
+		return inspectPretrained(ctx, path, lock)
 	}
 	if err != nil {
 		return nil, err
@@ -203,7 +201,7 @@ func (f *Found) tryONNXRuntime(ctx context.Context, relaxed []byte) error {
 			return err
 		}
 	}
-	p, err := startWithFiles(ctx, paths, foreign.ONNXRuntime, nil)
+	p, err := startWithFiles(ctx, paths, foreign.ONNXRuntime)
 	if errors.Is(err, exec.ErrNotFound) || errors.Is(err, fs.ErrNotExist) { // The runtime itself reports a missing package.
 		return fmt.Errorf("%w; install numpy and onnxruntime for %s, or set WEIR_PYTHON to a Python that has them", err, plugin.Interpreter())
 	}
@@ -221,7 +219,7 @@ func (f *Found) tryONNXRuntime(ctx context.Context, relaxed []byte) error {
 // TorchFile is the manifest of a PyTorch model directory; see docs/guides/plugins.md.
 const TorchFile = "torch.json"
 
-func inspectTorch(ctx context.Context, dir, lock string, settings map[string]string) (*Found, error) {
+func inspectTorch(ctx context.Context, dir, lock string) (*Found, error) {
 	paths, err := listFiles(dir)
 	if err != nil {
 		return nil, err
@@ -229,16 +227,16 @@ func inspectTorch(ctx context.Context, dir, lock string, settings map[string]str
 	if lock != "" {
 		paths[model.LockFile] = lock
 	}
-	return probeTorch(ctx, dir, paths, settings)
+	return probeTorch(ctx, dir, paths)
 }
 
 // probeTorch describes the PyTorch model whose local paths are given by name. subject begins its errors.
-func probeTorch(ctx context.Context, subject string, paths, settings map[string]string) (_ *Found, err error) {
+func probeTorch(ctx context.Context, subject string, paths map[string]string) (_ *Found, err error) {
 	found := &Found{Description: foreign.Description{Runtime: foreign.Torch}, Paths: paths}
 	if found.examples, err = readExamples(paths); err != nil {
 		return nil, err
 	}
-	p, err := startWithFiles(ctx, paths, foreign.Torch, settings)
+	p, err := startWithFiles(ctx, paths, foreign.Torch)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", subject, err)
 	}
@@ -294,9 +292,9 @@ func readExamples(paths map[string]string) (map[string][]byte, error) {
 }
 
 // startWithFiles starts a runtime process on symlinks to the given files, so that it sees the same layout as when
-// serving. settings is nil, or the result of Saved.settings.
-func startWithFiles(ctx context.Context, paths map[string]string, runtime string, settings map[string]string) (*program, error) {
-	return startProgram(ctx, Config{Logger: slog.New(slog.DiscardHandler)}, "", runtime, settings, func(dir string) error { return linkFiles(paths, dir) })
+// serving.
+func startWithFiles(ctx context.Context, paths map[string]string, runtime string) (*program, error) {
+	return startProgram(ctx, Config{Logger: slog.New(slog.DiscardHandler)}, "", runtime, nil, func(dir string) error { return linkFiles(paths, dir) })
 }
 
 // linkFiles creates links in dir to the files whose local paths are given by name.

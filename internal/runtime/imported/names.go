@@ -66,10 +66,6 @@ func (f *Found) Name(path string, names Names) error {
 		}
 		declared.Classes = onnx.Classes(content)
 	}
-	if declared.Scores != nil && f.namesScoresAsClasses && len(names.Classes) > 0 {
-		declared.Scores = nil
-		f.Warnings = append(f.Warnings, scoresAsClassesWarning)
-	}
 	s := declared
 	s.Label = cmp.Or(names.Label, s.Label)
 	if err := nameInputs(&s, names.Columns); err != nil {

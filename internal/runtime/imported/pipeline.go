@@ -53,7 +53,7 @@ func inspectPipeline(ctx context.Context, dir, lock string, mayFallBack bool) (*
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", filepath.Join(dir, pipelineFile), err)
 	}
-	p, cause := startWithFiles(ctx, found.Paths, foreign.Sklearn, nil)
+	p, cause := startWithFiles(ctx, found.Paths, foreign.Sklearn)
 	if cause != nil && (!mayFallBack || paths[fallbackFile] == "" || ctx.Err() != nil) {
 		return nil, fmt.Errorf("%s: scikit-learn cannot load the model: %w", dir, cause)
 	}

@@ -98,7 +98,7 @@ func enclosingModules(root, dir string) string {
 	return file
 }
 
-func inspectPretrained(ctx context.Context, root, lock string, settings map[string]string) (*Found, error) {
+func inspectPretrained(ctx context.Context, root, lock string) (*Found, error) {
 	paths, dir, err := pretrainedFiles(root)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", root, err)
@@ -110,11 +110,11 @@ func inspectPretrained(ctx context.Context, root, lock string, settings map[stri
 	if lock != "" {
 		paths[model.LockFile] = lock
 	}
-	if modules := enclosingModules(root, dir); modules != "" && settings == nil {
+	if modules := enclosingModules(root, dir); modules != "" {
 		return nil, fmt.Errorf("%s: it gives the Transformer the path %s, which Weir does not apply; "+
 			"load the model with SentenceTransformer, and save it to another directory", modules, path.Base(dir))
 	}
-	p, err := startWithFiles(ctx, withCheckedFiles(paths, subject), foreign.Transformers, settings)
+	p, err := startWithFiles(ctx, withCheckedFiles(paths, subject), foreign.Transformers)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", subject, err)
 	}
@@ -133,7 +133,6 @@ func inspectPretrained(ctx context.Context, root, lock string, settings map[stri
 	if err := found.Description.DescribeScores(func(name string) ([]byte, error) { return os.ReadFile(paths[name]) }); err != nil {
 		return nil, fmt.Errorf("%s: %w", subject, err)
 	}
-	found.namesScoresAsClasses = settings != nil
 	s := found.Description.Signature
 	if _, err := FindOutputs(s, len(s.Classes)); err == nil {
 		s.Label = "label" // the column that Trainer reads

@@ -35,16 +35,6 @@ type Saved struct {
 	Arguments   json.RawMessage
 	// IsClassifier turns the logits of that module into probabilities.
 	IsClassifier bool
-	// IgnoresSettings imports the model as editions before edition.SavedSettings do.
-	IgnoresSettings bool
-}
-
-// settings returns the settings with which a runtime loads the model for its registration.
-func (s Saved) settings() map[string]string {
-	if s.IgnoresSettings {
-		return map[string]string{foreign.SavedSetting: ""}
-	}
-	return nil
 }
 
 // Within returns the path of a name in the downloaded output at root. The output's symbolic links must not lead out of it.
@@ -115,7 +105,7 @@ func (s Saved) inspectStateDict(ctx context.Context, scratch string) (*Found, er
 	if err := os.WriteFile(paths[TorchFile], manifest, 0o644); err != nil {
 		return nil, err
 	}
-	found, err := probeTorch(ctx, s.Path, paths, s.settings())
+	found, err := probeTorch(ctx, s.Path, paths)
 	if err != nil {
 		return nil, err
 	}

@@ -14,6 +14,7 @@ import (
 	"testing/fstest"
 
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/serve/protocol"
 	"github.com/weir-ml/weir/test/python"
 )
@@ -65,10 +66,14 @@ func TestPythonVersionKeepsTheRulesOfItsRegistration(t *testing.T) {
 		output          float32
 	}{{"applied", false, 14, 6}, {"ignored", true, 13, 2}} {
 		t.Run(c.name, func(t *testing.T) {
-			saved := Saved{Path: path, Class: "scaled:Scaled", Code: "testdata", IgnoresSettings: c.ignoresSettings}
+			saved := Saved{Path: path, Class: "scaled:Scaled", Code: "testdata"}
 			found, err := saved.Inspect(t.Context(), t.TempDir())
 			if err != nil {
 				t.Fatal(err)
+			}
+			if c.ignoresSettings { // as release 1.2.0 has registered it
+				delete(found.Description.Settings, foreign.SavedSetting)
+				found.Description.Verification = nil
 			}
 			store, err := blob.Open(t.Context(), "mem://")
 			if err != nil {
@@ -94,10 +99,8 @@ func TestPythonVersionKeepsTheRulesOfItsRegistration(t *testing.T) {
 			if found.Description.Format != c.format {
 				t.Errorf("format %d, want %d", found.Description.Format, c.format)
 			}
-			for _, got := range [][]string{found.Warnings, warnings} {
-				if strings.Contains(fmt.Sprint(got), "ignores scale in hyper_parameters") != c.ignoresSettings {
-					t.Errorf("warnings %q", got)
-				}
+			if strings.Contains(fmt.Sprint(warnings), "ignores scale in hyper_parameters") != c.ignoresSettings {
+				t.Errorf("warnings %q", warnings)
 			}
 		})
 	}

@@ -50,17 +50,3 @@ func TestClassesOnlyRenameIndependentScores(t *testing.T) {
 		}
 	}
 }
-
-func TestIndependentScoresAsClassesGetAWarning(t *testing.T) {
-	for _, runtime := range []string{foreign.Transformers, foreign.Torch} {
-		f := foundWithScores(t, runtime, model.MultiLabel, 0.9, 0.5, 0.1)
-		f.namesScoresAsClasses = true
-		if err := f.Name(t.TempDir(), Names{Classes: []string{"x", "y", "z"}}); err != nil {
-			t.Fatal(err)
-		}
-		d := &f.Description
-		if len(d.Signature.Classes) != 3 || len(f.Warnings) == 0 || d.TreatsScoresAsClasses() != (runtime == foreign.Transformers) {
-			t.Errorf("%s: got the signature %+v and the warnings %q", runtime, d.Signature, f.Warnings)
-		}
-	}
-}

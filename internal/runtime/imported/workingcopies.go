@@ -75,7 +75,7 @@ func (f *Found) IncludeWorkingCopies(ctx context.Context, dir string) {
 		return
 	}
 	maps.Copy(paths, f.Paths)
-	whole, err := probeTorch(ctx, "the test with a copy failed", paths, nil)
+	whole, err := probeTorch(ctx, "the test with a copy failed", paths)
 	if err != nil {
 		f.Notes = append(f.Notes, fmt.Sprintf("no working copy is stored with the model: %v", err))
 		return

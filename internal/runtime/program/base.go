@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/internal/plugin"
 	"github.com/weir-ml/weir/model"
 )
@@ -35,7 +35,7 @@ func (p *Program) WriteBase(ctx context.Context, w io.Writer) error {
 		return nil
 	}
 	defer context.AfterFunc(ctx, p.process.Kill)()
-	request := map[string]any{"verb": "frozen", "capacity": basePieceBytes, "subclasses": p.cfg.Schema.Edition.Has(edition.QuantizedBase)}
+	request := map[string]any{"verb": "frozen", "capacity": basePieceBytes, "subclasses": p.cfg.Schema.Edition.Has(encoding.QuantizedBase)}
 	for written := int64(0); written <= model.MaxBaseBytes; {
 		var piece struct {
 			plugin.Reply

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/internal/host/nodefile"
 	"github.com/weir-ml/weir/internal/runtime/program"
 	"github.com/weir-ml/weir/model"
@@ -20,7 +20,7 @@ import (
 
 func frozenConfig(class string) program.Config {
 	cfg := program.Config{Program: model.Program{Class: "frozen:" + class}, Schema: schema(7, 3), Seed: 3, SeparateBase: true}
-	cfg.Schema.Edition = edition.QuantizedBase
+	cfg.Schema.Edition = encoding.QuantizedBase
 	return cfg
 }
 
@@ -150,7 +150,7 @@ func TestPythonBaseRecordsItsQuantization(t *testing.T) {
 
 func TestPythonEarlierBasesOmitSubclasses(t *testing.T) {
 	cfg := frozenConfig("Subclassed")
-	cfg.Schema.Edition = edition.QuantizedBase - 1
+	cfg.Schema.Edition = encoding.QuantizedBase - 1
 	p, d := start(t, cfg)
 	if d.Layout.Averages != 5 {
 		t.Errorf("the vector has %d running averages, want the 5 values of the subclass", d.Layout.Averages)

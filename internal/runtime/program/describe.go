@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/plugin"
 	"github.com/weir-ml/weir/model"
@@ -60,9 +61,9 @@ type describeRequest struct {
 	// Unlabeled makes forward return the loss (PG21).
 	Unlabeled      bool `json:"unlabeled,omitempty"`
 	PipelineShards int  `json:"pipeline_shards,omitempty"`
-	// SharedWeights is the rule edition.SharedWeights.
+	// SharedWeights is the rule encoding.SharedWeights.
 	SharedWeights bool `json:"shared_weights,omitempty"`
-	// SeparateTables is the rule edition.SeparateTables.
+	// SeparateTables is the rule encoding.SeparateTables.
 	SeparateTables bool `json:"separate_tables,omitempty"`
 	// Hidden requests Layout.Hidden.
 	Hidden bool `json:"hidden,omitempty"`
@@ -138,10 +139,10 @@ func (p *Program) newDescribeRequest() *describeRequest {
 	if r.Class != "" {
 		r.Base, r.Device, r.Towers = p.baseRequest(), p.cfg.Device, p.towersRequest()
 		r.PipelineShards = p.cfg.PipelineShards
-		r.SharedWeights = r.PipelineShards > 0 && schema.Edition.Has(edition.SharedWeights)
-		r.SeparateTables = schema.Edition.Has(edition.SeparateTables)
-		r.LazyFromData = schema.Edition.Has(edition.LazyLayersFromData)
-		r.KeepsTF32 = r.Device != "" && schema.Edition.Has(edition.RequestedTF32)
+		r.SharedWeights = r.PipelineShards > 0 && schema.Edition.Has(encoding.SharedWeights)
+		r.SeparateTables = schema.Edition.Has(encoding.SeparateTables)
+		r.LazyFromData = true
+		r.KeepsTF32 = r.Device != ""
 		r.Scaled = slices.ContainsFunc(schema.Features, func(f model.Feature) bool { return f.Offset != 0 || f.Scale != 1 })
 		if s := p.cfg.Sample; s.Rows > 0 {
 			r.Sample = &sample{
@@ -157,8 +158,8 @@ func (p *Program) newDescribeRequest() *describeRequest {
 				r.Sample.Raw = append(r.Sample.Raw, []byte(value))
 			}
 		}
-		r.Batches, r.Labels, r.Groups = schema.Edition.Has(edition.SeveralLabels), labelsOf(schema, p.cfg.LabelWeights), schema.Group != ""
-		r.Processing = schema.Edition.Has(edition.RawRecords)
+		r.Batches, r.Labels, r.Groups = true, labelsOf(schema, p.cfg.LabelWeights), schema.Group != ""
+		r.Processing = schema.Edition.Has(encoding.RawRecords)
 		r.Raw = schema.Raw
 	}
 	return r
@@ -268,7 +269,7 @@ func (p *Program) describe(ctx context.Context, withStart bool, findings json.Ra
 // declared returns an embedding with only those fields that a program may set in edition e.
 func declared(embedding model.Embedding, e edition.Edition) model.Embedding {
 	embedding.Table, embedding.Variant, embedding.Optimizer = 0, 0, ""
-	if !e.Has(edition.SeparateTables) {
+	if !e.Has(encoding.SeparateTables) {
 		embedding.Frozen, embedding.Initializer = false, model.Initializer{}
 	}
 	return embedding

@@ -22,7 +22,7 @@ type Batch struct {
 	Groups []uint64
 	// Draws is the key of the random stream, distinct for each training step and replica.
 	Draws random.Key
-	// Step counts the preceding training steps, including those of base models. It is nil before edition.TensorControl.
+	// Step counts the preceding training steps, including those of base models.
 	Step *uint64
 	// MicroBatch, if not 0, is the most records that a PyTorch module computes at once (PG20).
 	MicroBatch int

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/internal/runtime/program"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/test/python"
@@ -129,7 +129,7 @@ func TestPythonShardsDoNotChangeAGradient(t *testing.T) {
 
 func TestPythonTiedGradientDoesNotDependOnTheShards(t *testing.T) {
 	cfg := program.Config{Program: model.Program{Class: "staged:Tied"}, Schema: schema(5, 3)}
-	cfg.Schema.Edition = edition.SharedWeights
+	cfg.Schema.Edition = encoding.SharedWeights
 	whole, described := start(t, cfg)
 	parameters, b := slices.Clone(described.Start), batch(8, cfg.Schema, 1) // The names are in the order of the stages.
 	plain := make([]float32, len(parameters))

@@ -79,7 +79,7 @@ func New(metrics map[string]string, sliceColumns []string, signature *model.Sign
 	}
 	m := new(Measures)
 	for name, text := range metrics {
-		f, err := formula.ParseNumber(text)
+		f, err := formula.ParseUntyped(text)
 		if err != nil || f.IsAggregate() {
 			continue
 		}

@@ -4,7 +4,7 @@ package timing
 // Phase is what a process is doing. The numbers are stored.
 type Phase uint8
 
-// New phases go last. Release 1.0.0 knows those up to Other, and ignores the time of later ones.
+// New phases go last. A release ignores the time of those that it does not know.
 const (
 	// Paused is time in which the process did not run at all; see stopwatch.WatchPauses.
 	Paused Phase = iota

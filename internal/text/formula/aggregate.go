@@ -28,7 +28,7 @@ type accumulator struct {
 	records, count, numTrue int
 	mean, sumSquares, sum   float64
 	best                    Value
-	exactSum                Value    // the sum, since edition.TypedFormulas
+	exactSum                Value    // the sum in a typed formula
 	hashes                  []uint64 // hashes of the values, for distinct and unique
 }
 

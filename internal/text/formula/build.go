@@ -123,7 +123,7 @@ func (c *compiler) buildBinary(n *ast.BinaryNode) (evaluator, error) {
 	}, nil
 }
 
-// buildTyped builds a binary operator by the rules of edition.TypedFormulas.
+// buildTyped builds a binary operator of a typed formula.
 func buildTyped(n *ast.BinaryNode, left, right evaluator, kind Kind, isFree bool) (evaluator, error) {
 	operate, err := operation(n.Operator, kind, false)
 	if err != nil {

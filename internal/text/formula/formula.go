@@ -5,7 +5,7 @@
 // needed. Missing values propagate like NULL in SQL: missing * 2, missing > 3 and "missing or false" are missing, but
 // "missing or true" is true. Use missing(x) and coalesce(x, 0) to handle them.
 //
-// Since edition.TypedFormulas, integers are exact up to 64 bits, and columns are compared according to their content
+// In a typed formula, integers are exact up to 64 bits, and columns are compared according to their content
 // (see Origin). An invalid operand makes the result an error (see Value.Err).
 //
 // Aggregate functions, such as mean(age), reduce a table or a group to one value. Results are identical on every
@@ -25,8 +25,6 @@ import (
 	"github.com/expr-lang/expr/conf"
 	"github.com/expr-lang/expr/file"
 	"github.com/expr-lang/expr/parser"
-
-	"github.com/weir-ml/weir/internal/edition"
 )
 
 // Kind is the type of a value.
@@ -79,25 +77,25 @@ type Formula struct {
 	kind       Kind
 	eval       evaluator
 	aggregates []aggregate
-	typed      bool            // follows edition.TypedFormulas
-	minEdition edition.Edition // first edition that has all the functions used
+	typed      bool // unless it comes from ParseUntyped
 }
 
 // evaluator computes an expression from the fields of a record and the results of the formula's aggregates.
 type evaluator func(fields, totals []Value) Value
 
-// Parse parses a formula by the rules of edition e. A column whose name is not an identifier is written as
-// column("total price").
-func Parse(e edition.Edition, text string) (*Formula, error) { return parse(e, text, 0) }
+// Parse parses a formula. A column whose name is not an identifier is written as column("total price").
+func Parse(text string) (*Formula, error) { return parse(text, true, 0) }
 
 // ParseNumber parses a formula whose result is a number or a boolean (1 or 0). A column that is only passed through is
-// read as a number. It uses the first edition, because deployments have no edition and their gateways may run different
-// releases.
-func ParseNumber(text string) (*Formula, error) { return ParseNumberIn(edition.First, text) }
+// read as a number.
+func ParseNumber(text string) (*Formula, error) { return parseNumber(text, true) }
 
-// ParseNumberIn is ParseNumber by the rules of edition e.
-func ParseNumberIn(e edition.Edition, text string) (*Formula, error) {
-	f, err := parse(e, text, Number)
+// ParseUntyped is ParseNumber for the metrics of a deployment, which sees one request at a time and so knows no column types.
+// All numbers are floats, and times are compared as strings.
+func ParseUntyped(text string) (*Formula, error) { return parseNumber(text, false) }
+
+func parseNumber(text string, typed bool) (*Formula, error) {
+	f, err := parse(text, typed, Number)
 	if err == nil && f.kind == Text {
 		return nil, fmt.Errorf("the result is %s, but must be %s or %s", Text, Number, Truth)
 	}
@@ -105,7 +103,7 @@ func ParseNumberIn(e edition.Edition, text string) (*Formula, error) {
 }
 
 // parse parses and type-checks a formula. fallback is the result type if inference leaves it open; 0 means Text.
-func parse(e edition.Edition, text string, fallback Kind) (*Formula, error) {
+func parse(text string, typed bool, fallback Kind) (*Formula, error) {
 	if len(text) > maxBytes {
 		return nil, fmt.Errorf("the formula has %d bytes, the limit is %d", len(text), maxBytes)
 	}
@@ -118,7 +116,7 @@ func parse(e edition.Edition, text string, fallback Kind) (*Formula, error) {
 	if err != nil {
 		return nil, simplifyParseError(err)
 	}
-	c := &compiler{types: make(map[ast.Node]*typeVar), columns: make(map[string]*typeVar), typed: e.Has(edition.TypedFormulas)}
+	c := &compiler{types: make(map[ast.Node]*typeVar), columns: make(map[string]*typeVar), typed: typed}
 	root, err := c.infer(tree.Node)
 	if err != nil {
 		return nil, err
@@ -126,7 +124,7 @@ func parse(e edition.Edition, text string, fallback Kind) (*Formula, error) {
 	if result := root.root(); result.kind == 0 {
 		result.kind = fallback
 	}
-	f := &Formula{text: text, root: tree.Node, typed: c.typed, minEdition: c.minEdition}
+	f := &Formula{text: text, root: tree.Node, typed: c.typed}
 	for _, name := range c.names {
 		f.columns = append(f.columns, Column{name, c.columns[name].resolve(), c.columns[name].root().kind == 0})
 	}
@@ -150,13 +148,6 @@ func (f *Formula) Columns() []Column { return f.columns }
 
 // Kind returns the type of the result.
 func (f *Formula) Kind() Kind { return f.kind }
-
-// Since returns the first edition that can parse the formula, or 0 if all can.
-func (f *Formula) Since() edition.Edition { return f.minEdition }
-
-// Typed reports whether the formula follows edition.TypedFormulas, in which case its fields must be built with Exact
-// and Field.
-func (f *Formula) Typed() bool { return f.typed }
 
 // Format formats a result as a table field.
 func (f *Formula) Format(v Value) string {
@@ -235,7 +226,6 @@ type compiler struct {
 	inAggregate bool   // inside the arguments of an aggregate
 	bareColumn  string // first column used outside an aggregate
 	typed       bool   // see Formula
-	minEdition  edition.Edition
 	// keptMarkers reports, for one use of a column, which missing-value markers count as ordinary strings; see Marker.
 	keptMarkers map[ast.Node]func(marker string) bool
 }
@@ -431,9 +421,8 @@ func (c *compiler) valueArguments(n *ast.CallNode, f function) ([]ast.Node, erro
 	if !hasOrder && !f.isCast {
 		return n.Arguments, nil
 	}
-	c.minEdition = edition.TypedFormulas
 	if !c.typed {
-		return nil, fmt.Errorf("%s: available only in check and transform steps, and only in edition %d or later", n, c.minEdition)
+		return nil, fmt.Errorf("%s: available only in check and transform steps", n)
 	}
 	if !hasOrder {
 		return n.Arguments, nil

@@ -4,8 +4,6 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-
-	"github.com/weir-ml/weir/internal/edition"
 )
 
 // record is the test record. An empty field is missing.
@@ -87,7 +85,7 @@ func TestFormulas(t *testing.T) {
 		`length(replace(city, "o", "ö"))`: "4",
 		"sqrt(quantity) - abs(-2)":        "0",
 	} {
-		f, err := Parse(edition.First, text)
+		f, err := parse(text, false, 0)
 		if err != nil {
 			t.Errorf("%s: %v", text, err)
 			continue
@@ -116,7 +114,7 @@ func TestParseErrors(t *testing.T) {
 		"filter(city, # > 1)":      "not allowed in a formula",
 		strings.Repeat("1+", 2500): "bytes, the limit is",
 	} {
-		if _, err := Parse(edition.First, text); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := parse(text, false, 0); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.50s: %v", text, err)
 		}
 	}
@@ -128,7 +126,7 @@ func TestTotals(t *testing.T) {
 		"count()": "5", "count(x > 1)": "2", "share(x > 1)": "0.5", "share(missing(x)) < 0.3": "true", "sum(x)": "9", "mean(x)": "2.25", "deviation(x * 2)": "2.598076211353316",
 		"min(x + 0)": "1", "max(x + 0) - min(x + 0)": "3", "distinct(x)": "3", "unique(x)": "false", "unique(x, n)": "true", "mean(x) in 2..3": "true", "max(n)": `"e"`,
 	} {
-		f, err := Parse(edition.First, text)
+		f, err := parse(text, false, 0)
 		if err != nil {
 			t.Errorf("%s: %v", text, err)
 			continue
@@ -159,7 +157,7 @@ func FuzzParse(f *testing.F) {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		formula, err := Parse(edition.First, text)
+		formula, err := parse(text, false, 0)
 		if err != nil {
 			return
 		}
@@ -177,7 +175,7 @@ func FuzzParse(f *testing.F) {
 }
 
 func BenchmarkEval(b *testing.B) {
-	f, err := Parse(edition.Newest, `price * quantity > 10 and city in ["Oslo", "Rome"]`)
+	f, err := Parse(`price * quantity > 10 and city in ["Oslo", "Rome"]`)
 	if err != nil {
 		b.Fatal(err)
 	}

@@ -28,7 +28,7 @@ type function struct {
 	// takes several arguments from one record.
 	isAggregate bool
 	scalar      *function
-	// evalTime computes a date or time function. isCast marks the casts that edition.TypedFormulas introduced.
+	// evalTime computes a date or time function. isCast marks the casts that only typed formulas have.
 	evalTime func(at time.Time) Value
 	isCast   bool
 }
@@ -139,7 +139,7 @@ var functions = map[string]function{
 	"min":       extremum("min", -1), "max": extremum("max", 1),
 }
 
-// exactFunctions overrides some functions since edition.TypedFormulas.
+// exactFunctions overrides some functions in typed formulas.
 var exactFunctions = map[string]func(a []Value) Value{
 	"abs": exactAbs, "floor": roundWith(math.Floor), "ceil": roundWith(math.Ceil), "round": exactRound,
 	"log": func(a []Value) Value { return number(logarithm(a[0].Number)) },

@@ -116,7 +116,7 @@ var (
 	})
 )
 
-// exactOperations are the arithmetic operators since edition.TypedFormulas.
+// exactOperations are the arithmetic operators of typed formulas.
 var exactOperations = map[string]func(a, b Value) Value{
 	"+": exactSum, "*": exactProduct, "/": exactQuotient, "%": remainder, "**": exactPower, "^": exactPower,
 	"-": func(a, b Value) Value { return exactSum(a, b.negated()) },

@@ -9,7 +9,7 @@ import (
 	"github.com/expr-lang/expr/ast"
 )
 
-// Pitfall returns a warning about the first subexpression whose result may be wrong without edition.TypedFormulas, with
+// Pitfall returns a warning about the first subexpression whose result may be wrong in an untyped formula, with
 // the reason and a fix, or "" if there is none. It inspects only the formula, not the data. isNumber reports whether a
 // column is known to hold no times or ids.
 func (f *Formula) Pitfall(isNumber func(column string) bool) string {

@@ -4,8 +4,6 @@ import (
 	"math"
 	"math/rand/v2"
 	"testing"
-
-	"github.com/weir-ml/weir/internal/edition"
 )
 
 func TestRealFunctionsMatchPackageMath(t *testing.T) {
@@ -32,7 +30,7 @@ func FuzzTypedFormulas(f *testing.F) {
 		f.Add(text, "13.01.2025 10:00:00.5", 1.8e19)
 	}
 	f.Fuzz(func(t *testing.T, text, field string, x float64) {
-		formula, err := Parse(edition.Newest, text)
+		formula, err := Parse(text)
 		if err != nil {
 			return
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-ml/weir/internal/text/datetime"
 )
 
-// Since edition.TypedFormulas, a string records its origin. A field keeps its text from the file, so copying or
+// In a typed formula, a string records its origin. A field keeps its text from the file, so copying or
 // matching it changes nothing. An operation that needs a number or a time converts it according to the type of its
 // column.
 

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/model"
 )
@@ -12,7 +13,7 @@ import (
 // It returns nil if the rows of the model have no owners. The batches of towers do not show the category of a key.
 func Owners(m *model.Model, e edition.Edition) []sparse.Owner {
 	spaces := m.KeySpaces()
-	if !e.Has(edition.RowOwners) || m.Towers() != nil || len(spaces) > int(sparse.MaxOwner) {
+	if !e.Has(encoding.RowOwners) || m.Towers() != nil || len(spaces) > int(sparse.MaxOwner) {
 		return nil
 	}
 	var owners []sparse.Owner
@@ -40,7 +41,7 @@ func Inherit(m *model.Model, table int, earlier *model.Model, e edition.Edition)
 	}
 	in.KeepsState = true
 	spaces := m.KeySpaces()
-	if len(m.Embeddings()) > 0 && e.Has(edition.SeparateTables) {
+	if len(m.Embeddings()) > 0 && e.Has(encoding.SeparateTables) {
 		in.Source, spaces = noTable, nil
 		sources, _ := sourcesOf(m, earlier, e) // Assign has reported the error.
 		for i, embedding := range m.Embeddings() {

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -30,10 +29,6 @@ func checkRevision(s Settings) (isRevised bool, err error) {
 		}
 	}
 	isRevised = s.HasNewCode || len(changed) > 0
-	if isRevised && !s.Edition.Has(edition.RevisedScripts) {
-		return false, errors.New("it ran under an earlier release, whose checkpoints cannot be checked against new code or arguments; " +
-			"use --scale-learning-rate or --skip-steps, or submit a new run")
-	}
 	return isRevised, nil
 }
 

@@ -12,6 +12,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -54,7 +55,7 @@ func ScriptHistory(settings string, e edition.Edition) (workflow.ScriptHistory, 
 	switch {
 	case config.Fork != nil:
 		history = *config.Fork
-	case e.Has(edition.ScriptNumbering):
+	case e.Has(encoding.ScriptNumbering):
 		history.Numbering = 2
 	}
 	if history.Numbering == 1 {

@@ -3,7 +3,6 @@ package fork
 import (
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -57,8 +56,6 @@ func (s sharding) checkChange(next model.Parallel) error {
 		return nil
 	case !isFirstSplit && (before.Split != after.Split || before.MicroBatches != after.MicroBatches):
 		return errAltersPast("model_parallel, other than its shards,")
-	case !s.edition.Has(edition.Resharding):
-		return errors.New("it followed the rules of an earlier release, which cannot change model_parallel.shards; " + submitAgain)
 	case s.codec == "int8":
 		return errRoundsDifferently("codec 'int8' rounds differently for each number of shards")
 	case s.clips() && before.IsDivided() != after.IsDivided():

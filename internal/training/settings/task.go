@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -19,7 +19,7 @@ func OfTask(config any, data *dataloader.Dataset) Features {
 	known.Learn(Downsampling, data.Selection.Downsamples())
 	known.Learn(Weights, data.Schema.Weight != "")
 	known.Learn(SeveralLabels, data.Schema.Tasks != nil)
-	if !data.Schema.Edition.Has(edition.ModulePipelines) {
+	if !data.Schema.Edition.Has(encoding.ModulePipelines) {
 		known[ModulePipeline], known[MicroBatches] = Absent, Absent
 	}
 	return known

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/model/boost"
 	"github.com/weir-ml/weir/internal/training/settings"
 	"github.com/weir-ml/weir/model"
@@ -172,5 +171,5 @@ func (s *Spec) Shard(a *weirv1.Assignment, p int) shard.Config {
 // has it with one shard too, unless its model cannot have more.
 func (s *Spec) hasExactNorm() bool {
 	canShard := s.Trees == nil && s.Model.NumAverages() == 0 && len(s.Tables) == 0
-	return s.Config.ModelParallel.IsDivided() && canShard && s.Config.Data.Schema.Edition.Has(edition.ExactNorms)
+	return s.Config.ModelParallel.IsDivided() && canShard
 }

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/internal/model/boost"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training/optim"
@@ -37,7 +37,7 @@ func NewTrees(c *workflow.TrainConfig, seed uint64) (*Trees, error) {
 	t := &Trees{Schema: *schema, partitions: c.Partitions, Config: boost.Config{
 		Params: c.Model.Trees.WithDefaults(), Loss: c.Model.Loss, Classes: len(schema.Classes), Monotone: monotone, Offset: offset,
 		Numbers: len(schema.Features), Categories: len(schema.Categories), Patience: c.Patience, Seed: seed,
-		EncodesCategories: schema.Edition.Has(edition.EncodedCategories),
+		EncodesCategories: schema.Edition.Has(encoding.EncodedCategories),
 	}}
 	if offset != nil { // No prediction is possible without the offset.
 		schema.Features = slices.Clone(schema.Features)

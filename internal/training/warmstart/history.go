@@ -12,13 +12,12 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/workflow"
 )
 
-// This file has the rules of edition.ChainedJobs: which records are new, and which counters continue.
+// This file has the rules of encoding.ChainedJobs: which records are new, and which counters continue.
 
 const (
 	// digestDigits is the length of a digest in model.History.Data.
@@ -176,7 +175,7 @@ func (w *Model) selectNew(config *workflow.TrainConfig) error {
 	return nil
 }
 
-// isLegacy reports whether the base model was trained before edition.ChainedJobs.
+// isLegacy reports whether the base model was trained before encoding.ChainedJobs.
 func (w *Model) isLegacy() bool { return w.Exists() && w.base.History.Steps == 0 }
 
 // continueCounters continues the base model's step and epoch counts and, if possible, its learning rate schedule.
@@ -231,7 +230,7 @@ func (w *Model) After(version, steps, epochs uint64) model.History {
 // data. A history cannot list the records of a partial shuffled epoch, so all records that were new to the job still
 // count as new (E4).
 func (w *Model) DataInFirstEpoch(data dataloader.Dataset) []string {
-	if data.Stream != nil || !data.Schema.Edition.Has(edition.UnfinishedFiles) {
+	if data.Stream != nil {
 		return w.History.Data
 	}
 	seen := decodeHistory(slices.Concat(w.base.History.Data, w.learned), data.Files)

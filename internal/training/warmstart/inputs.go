@@ -5,6 +5,7 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -13,7 +14,7 @@ import (
 func ContinueData(config *workflow.TrainConfig, base model.Trained) (data dataloader.Dataset, notes []string, err error) {
 	data = config.Data.WithDatesOf(base.Schema)
 	continueSchema := data.Schema.Continue
-	if data.Schema.Edition.Has(edition.ChainedJobs) && config.Model.Program != nil && base.Spec.Program != nil {
+	if data.Schema.Edition.Has(encoding.ChainedJobs) && config.Model.Program != nil && base.Spec.Program != nil {
 		continueSchema = data.Schema.ContinueProgram
 	}
 	data.Schema, notes, err = continueSchema(base.Schema)

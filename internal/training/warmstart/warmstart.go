@@ -11,7 +11,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"path"
 	"slices"
 	"strings"
@@ -20,6 +19,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/internal/model/rowfile"
 	"github.com/weir-ml/weir/internal/training/embedtable"
 	"github.com/weir-ml/weir/internal/training/settings"
@@ -48,7 +48,7 @@ type Model struct {
 	// keepsState is set if the optimizer state is inherited, and updates is that optimizer's update count.
 	keepsState bool
 	updates    uint64
-	// chained is set if the job follows edition.ChainedJobs.
+	// chained is set if the job follows encoding.ChainedJobs.
 	chained bool
 	// learned lists further files that count as learned; see workflow.TrainConfig.Learned.
 	learned []string
@@ -57,7 +57,7 @@ type Model struct {
 // Open loads the base model named in config, if any (see Exists), and modifies config so that the data is encoded with
 // the base model's schema.
 func Open(ctx context.Context, store blob.Store, config *workflow.TrainConfig) (*Model, error) {
-	w := &Model{store: store, chained: config.Data.Schema.Edition.Has(edition.ChainedJobs)}
+	w := &Model{store: store, chained: config.Data.Schema.Edition.Has(encoding.ChainedJobs)}
 	if config.Mode == "" || config.Mode == workflow.ModeSync { // In other modes, optimizers keep separate update counts.
 		w.History.Optimizer, w.History.RowOptimizer = config.Optimizer.Name, cmp.Or(config.Table.Optimizer.Name, config.Optimizer.Name)
 	}
@@ -89,7 +89,7 @@ func (w *Model) checkTableState(ctx context.Context, config *workflow.TrainConfi
 	if !w.Exists() {
 		return nil
 	}
-	hasRows := len(w.model.Tables()) > 0 && config.Data.Schema.Edition.Has(edition.RowOwners)
+	hasRows := len(w.model.Tables()) > 0 && config.Data.Schema.Edition.Has(encoding.RowOwners)
 	w.History.UnownedRows = hasRows && (w.base.History.UnownedRows || embedtable.Owners(w.model, w.base.Schema.Edition) == nil)
 	hasCounters := config.Table.AdmitAfter > 1 || config.Table.ExpireAfter > 0
 	if w.exportDir == "" || w.keepsState || !(hasCounters || hasRows) {
@@ -116,7 +116,7 @@ func (w *Model) Earlier() *model.Model {
 
 // TableNotes returns warnings about the embedding rows that m, a model of edition e, inherits.
 func (w *Model) TableNotes(m *model.Model, e edition.Edition) []string {
-	if !w.Exists() || !e.Has(edition.RowOwners) {
+	if !w.Exists() || !e.Has(encoding.RowOwners) {
 		return nil
 	}
 	return embedtable.WarmStartNotes(m, embedtable.Earlier{Model: w.model, HasUnownedRows: w.History.UnownedRows, KeepsState: w.keepsState}, e)
@@ -333,16 +333,7 @@ func (s *Start) openCheckpoint(ctx context.Context, config *workflow.TrainConfig
 	for slot := 1; slot < s.manifest.NumSlots(); slot++ {
 		s.Slots = append(s.Slots, s.mapping.ReadSlot(earlier(slot)))
 	}
-	if config.Data.Schema.Edition.Has(edition.Resharding) { // Only a synchronous job keeps the state of another.
-		s.Missed = s.manifest.Missed()
-		return nil
-	}
-	s.Missed = make(map[int]uint64)
-	for _, part := range s.manifest.Parts {
-		if part.Marks == nil && config.Mode != workflow.ModeAsync && config.Mode != workflow.ModeSSP {
-			maps.Copy(s.Missed, part.Missed)
-		}
-	}
+	s.Missed = s.manifest.Missed() // Only a synchronous job keeps the state of another.
 	return nil
 }
 

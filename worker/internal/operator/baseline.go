@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/model/drift"
 	"github.com/weir-ml/weir/internal/model/rowfile/rowdisk"
 	"github.com/weir-ml/weir/internal/runtime/scoring"
@@ -14,7 +13,7 @@ import (
 
 // TrainingData returns the value of model.Trained.TrainingData for a model that was trained on data.
 func TrainingData(data dataloader.Dataset) json.RawMessage {
-	if !data.Schema.Edition.Has(edition.OutputBaseline) || data.Stream != nil || len(data.Files) == 0 {
+	if data.Stream != nil || len(data.Files) == 0 {
 		return nil
 	}
 	data.Schema = model.Schema{}

@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/text/formula"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
@@ -45,7 +44,7 @@ func runCheck(ctx context.Context, step Step, config workflow.CheckConfig) (map[
 	c := &checker{
 		source: source, open: step.files().Open, markers: source.Markers(), limit: min(maxTotalsBytes, int64(step.Spec.GetResources().GetMemoryBytes())/2),
 	}
-	c.edition, c.types = edition.Edition(step.Spec.GetEdition()), newColumnTypes(ctx, c.open, source)
+	c.types = newColumnTypes(ctx, c.open, source)
 	if err := c.addExpectations(config); err != nil {
 		return nil, DataError(err)
 	}
@@ -106,7 +105,6 @@ type checker struct {
 	source       dataloader.Source
 	open         dataloader.Opener
 	markers      model.Markers
-	edition      edition.Edition
 	columns      columnList
 	types        *columnTypes
 	origins      []*formula.Origin // one per column; see row
@@ -127,7 +125,7 @@ type expectation struct {
 }
 
 func (c *checker) add(text string) (*expectation, error) {
-	f, err := c.columns.bind(c.edition, text)
+	f, err := c.columns.bind(text)
 	if err != nil {
 		return nil, err
 	}

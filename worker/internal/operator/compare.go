@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/model/evaluation"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
@@ -38,9 +37,7 @@ func runCompare(ctx context.Context, step Step, config workflow.CompareConfig) (
 		return nil, fmt.Errorf("model: %w", err)
 	}
 	outputs := map[string]any{"metric": config.Metric, "records": len(candidate.labels) - candidate.unscored, "score": candidate.score}
-	if edition.Edition(step.Spec.GetEdition()).Has(edition.SeenRecords) {
-		outputs["left_out"] = fair.leftOut
-	}
+	outputs["left_out"] = fair.leftOut
 	if step.scoresPopulation() {
 		outputs["weight"] = cmp.Or(config.Data.Schema.Weight, "1")
 	}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -56,11 +55,9 @@ func evaluatePredictions(ctx context.Context, step Step, config workflow.Evaluat
 	}
 	defer release()
 	records := s.Table.Records() - s.unlabeled
-	if edition.Edition(step.Spec.GetEdition()).Has(edition.Reports) {
-		s.collect(data)
-		if err := cmp.Or(s.request(config.Metrics), s.choosePositive(config.Positive)); err != nil {
-			return nil, err
-		}
+	s.collect(data)
+	if err := cmp.Or(s.request(config.Metrics), s.choosePositive(config.Positive)); err != nil {
+		return nil, err
 	}
 	evaluation := s.Model.NewEvaluation()
 	if err := s.evaluateAll(ctx, evaluation, data); err != nil {

@@ -92,7 +92,7 @@ func exportTrained(ctx context.Context, step Step, trained model.Trained, name s
 	}
 	dir := modelDir(name, trained)
 	if b.RowReader != nil {
-		dir += "-rows" // An earlier edition may have exported the same model as one file.
+		dir += "-rows" // The store may have the same model as one file.
 	}
 	// The sample decodes any file whose blocks have expired, so it precedes the fingerprints, which would do the same.
 	scoreBaseline := prepareBaseline(ctx, step, trained, b, m)

@@ -9,7 +9,6 @@ import (
 	"sync"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/text/formula"
 	"github.com/weir-ml/weir/model"
 )
@@ -48,8 +47,8 @@ type boundFormula struct {
 }
 
 // bind parses a formula and adds its columns to the list.
-func (l *columnList) bind(e edition.Edition, text string) (*boundFormula, error) {
-	f, err := formula.Parse(e, text)
+func (l *columnList) bind(text string) (*boundFormula, error) {
+	f, err := formula.Parse(text)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", text, err)
 	}
@@ -60,11 +59,7 @@ func (l *columnList) bind(e edition.Edition, text string) (*boundFormula, error)
 func (f *boundFormula) read(r row, markers *model.Markers) (err error) {
 	for i, column := range f.Columns() {
 		index := f.indices[i]
-		if f.Typed() {
-			f.fields[i], err = typedValue(r.fields[index], column, r.origins[index], markers)
-		} else {
-			f.fields[i], err = fieldValue(r.fields[index], column.Kind, markers)
-		}
+		f.fields[i], err = typedValue(r.fields[index], column, r.origins[index], markers)
 		if err != nil {
 			return r.wrapErr(index, err)
 		}
@@ -97,7 +92,7 @@ func (f *boundFormula) locate(r row, err error) error {
 	return r.wrapErr(f.indices[max(i, 0)], err)
 }
 
-// typedValue parses a field by the rules of edition.TypedFormulas.
+// typedValue parses a field for a column of a formula.
 func typedValue(text string, column formula.Column, origin *formula.Origin, markers *model.Markers) (formula.Value, error) {
 	if column.Kind == formula.Number {
 		return numberValue(text, column.Name, markers)
@@ -136,7 +131,7 @@ func numberValue(text, column string, markers *model.Markers) (formula.Value, er
 
 // reference returns the formula syntax that refers to a column.
 func reference(column string) string {
-	if f, err := formula.Parse(edition.Newest, column); err == nil && len(f.Columns()) == 1 && f.Columns()[0].Name == column {
+	if f, err := formula.Parse(column); err == nil && len(f.Columns()) == 1 && f.Columns()[0].Name == column {
 		return column
 	}
 	return fmt.Sprintf("column(%q)", column)

@@ -122,7 +122,6 @@ func importFile(ctx context.Context, step Step, file cas.File, config importSett
 		return model.Exported{}, err
 	}
 	saved := imported.Saved{Class: config.Class, Code: path, Arguments: config.Arguments, IsClassifier: len(config.Classes) > 0}
-	saved.IgnoresSettings = !edition.Edition(step.Spec.GetEdition()).Has(edition.SavedSettings)
 	if saved.Path, err = imported.Within(path, config.Path); err != nil {
 		return model.Exported{}, Permanent(err)
 	}
@@ -149,9 +148,6 @@ func importFile(ctx context.Context, step Step, file cas.File, config importSett
 	}
 	for _, warning := range append(found.Warnings, found.WorkingCopyWarnings()...) {
 		step.Notes.Notef("%s", warning)
-	}
-	if !edition.Edition(step.Spec.GetEdition()).Has(edition.UploadedImports) { // They would change the model's digest.
-		found.Description.WorkingCopies = nil
 	}
 	if found.Coupled {
 		step.Logger.Warn(imported.CoupledNote, "model", config.Name)
@@ -202,9 +198,6 @@ func useReference(ctx context.Context, step Step, found *imported.Found, table s
 		return err
 	}
 	err = scoring.UseReference(ctx, found, records, step.files().Open)
-	if !edition.Edition(step.Spec.GetEdition()).Has(edition.OutputBaseline) { // An output baseline would change the model's digest.
-		found.Description.OutputBaseline = nil
-	}
 	return DataError(err)
 }
 

@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/text/formula"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -48,7 +47,7 @@ func (t *transformation) addJoin(ctx context.Context, config workflow.JoinConfig
 	}
 	j := &join{data: config.Data, name: filepath.Base(config.Data), onNoMatch: config.Otherwise, rightRows: make(map[string][]string)}
 	j.left = t.newKeyColumns("join")
-	j.right = &keyColumns{keepsBinary: j.left.keepsBinary}
+	j.right = &keyColumns{}
 	var keys []string
 	for pair := range strings.SplitSeq(config.On, ",") {
 		leftName, rightName, isPair := strings.Cut(pair, "=")
@@ -108,7 +107,7 @@ func (t *transformation) load(ctx context.Context, j *join) error {
 		}
 		key := right.key(record)
 		if first, isDuplicate := j.rightRows[key]; isDuplicate {
-			if merge := right.describeMerge(first, record); merge != "" && t.edition.Has(edition.ExactKeys) {
+			if merge := right.describeMerge(first, record); merge != "" {
 				return wrapErr(0, fmt.Errorf("a join needs unique keys, but %s", merge))
 			}
 			return wrapErr(0, fmt.Errorf("duplicate key %.80q: a join needs unique keys; deduplicate with 'unique' or 'group' in a transform step",

@@ -7,7 +7,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -15,10 +14,9 @@ import (
 // keyColumns are the columns by which records are compared for "unique", "group" or a join. Different spellings of a
 // value, such as 1.1 and 1.10, are equal unless the column is specified as exact(name).
 type keyColumns struct {
-	names       []string
-	indices     []int  // indices in a record
-	exact       []bool // nil if no column is exact
-	keepsBinary bool   // see edition.BinaryKeys
+	names   []string
+	indices []int  // indices in a record
+	exact   []bool // nil if no column is exact
 
 	// setting and notes are for the warning about merged spellings. notes is nil if the warning is disabled or has
 	// already been reported.
@@ -29,11 +27,7 @@ type keyColumns struct {
 }
 
 func (t *transformation) newKeyColumns(setting string) *keyColumns {
-	k := &keyColumns{keepsBinary: t.edition.Has(edition.BinaryKeys), setting: setting, spellings: make(map[string][]string)}
-	if t.edition.Has(edition.ExactKeys) {
-		k.notes = t.step.Notes
-	}
-	return k
+	return &keyColumns{setting: setting, notes: t.step.Notes, spellings: make(map[string][]string)}
 }
 
 // keyColumns resolves the keys of unique or group.
@@ -52,7 +46,7 @@ func (t *transformation) keyColumns(setting string, keys []string) (*keyColumns,
 
 // keyColumn returns the column that a key names. A column that is itself called exact(x) takes precedence.
 func (t *transformation) keyColumn(key string, exists func(name string) bool) (name string, isExact bool) {
-	if exists(key) || !t.edition.Has(edition.ExactKeys) {
+	if exists(key) {
 		return key, false
 	}
 	return workflow.ExactKey(key)
@@ -66,7 +60,7 @@ func (k *keyColumns) addColumn(name string, index int, isExact bool) {
 
 // value returns the comparison form of the i-th key column.
 func (k *keyColumns) value(record []string, i int) string {
-	if text := record[k.indices[i]]; k.keepsBinary && isBinary(text) {
+	if text := record[k.indices[i]]; isBinary(text) {
 		return text
 	}
 	if k.exact != nil && k.exact[i] {

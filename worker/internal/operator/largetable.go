@@ -9,7 +9,6 @@ import (
 
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/checkpoint/reader"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/model/rowfile"
 	"github.com/weir-ml/weir/internal/model/rowfile/rowdisk"
@@ -18,12 +17,6 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
-// streamsTables reports whether a step streams a large embedding table. An export of an earlier edition must write one
-// file, because older nodes may serve it.
-func streamsTables(step Step) bool {
-	return !workflow.TraitsOf(step.Spec.GetOperator()).Exports || edition.Edition(step.Spec.GetEdition()).Has(edition.RowFiles)
-}
-
 // maxLoadedRows is the number of rows above which their keys and index cost more than streaming them, however short they are.
 const maxLoadedRows = 1 << 20
 
@@ -31,7 +24,7 @@ const maxLoadedRows = 1 << 20
 // model's format.
 func streamsTablesOf(step Step, manifest *checkpoint.Manifest, b *model.Bundle, m *model.Model) bool {
 	if workflow.TraitsOf(step.Spec.GetOperator()).Exports || b.Spec.Trees != nil || reader.NumRows(manifest, 0) <= maxLoadedRows {
-		return streamsTables(step) && reader.HasLargeTables(manifest, b, m)
+		return reader.HasLargeTables(manifest, b, m)
 	}
 	return true
 }

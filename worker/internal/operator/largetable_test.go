@@ -106,9 +106,9 @@ func TestLargeTableScoresLikeOneInMemory(t *testing.T) {
 	}
 	data := split["test"].(dataloader.Dataset)
 	trained := largeModel(t, store, data)
-	exportIn := func(e edition.Edition, m model.Trained) (model.Trained, error) {
+	export := func(m model.Trained) (model.Trained, error) {
 		step := newStep(t, store, workflow.ExportConfig{Model: m, Name: "large"})
-		step.Spec.Operator, step.Spec.Edition = "export", uint32(e)
+		step.Spec.Operator = "export"
 		outputs, err := operator.Export(t.Context(), step)
 		exported, _ := outputs["model"].(model.Exported)
 		m.Prefix = exported.Prefix
@@ -118,11 +118,12 @@ func TestLargeTableScoresLikeOneInMemory(t *testing.T) {
 		return operator.Evaluate(t.Context(), newStep(t, store, workflow.EvaluateConfig{Model: m, Data: data}))
 	}
 
-	oneFile, err := exportIn(edition.RowFiles-1, trained)
+	oneFile := trained
+	oneFile.Prefix, _, err = operator.ExportInOneFile(t.Context(), newStep(t, store, nil), trained)
 	if err != nil {
 		t.Fatal(err)
 	}
-	inFiles, err := exportIn(edition.RowFiles, trained)
+	inFiles, err := export(trained)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -148,7 +149,7 @@ func TestLargeTableScoresLikeOneInMemory(t *testing.T) {
 		t.Errorf("evaluating without a row file: got %v, want a permanent error", err)
 	}
 	trained.Digest = strings.Repeat("0", len(trained.Digest))
-	if _, err := exportIn(edition.RowFiles, trained); !operator.IsPermanent(err) || !strings.Contains(err.Error(), "digest mismatch") {
+	if _, err := export(trained); !operator.IsPermanent(err) || !strings.Contains(err.Error(), "digest mismatch") {
 		t.Errorf("exporting rows of another digest: got %v", err)
 	}
 }
@@ -201,11 +202,11 @@ func TestLargeExportReadsItsCheckpointOnceOnAnyThreads(t *testing.T) {
 	data := split["train"].(dataloader.Dataset)
 	trained := largeModel(t, store, data)
 	trained.TrainingData = operator.TrainingData(data)
-	export := func(e edition.Edition, threads int, blocks *dataloader.BlockCache) (prefix string, written map[string]string) {
+	export := func(threads int, blocks *dataloader.BlockCache) (prefix string, written map[string]string) {
 		runtime.GOMAXPROCS(threads)
 		r := &exportRecorder{Store: store, reads: map[string]int{}, written: map[string]string{}}
 		step := newStep(t, r, workflow.ExportConfig{Model: trained, Name: "large"})
-		step.Spec.Operator, step.Spec.Edition, step.Blocks = "export", uint32(e), blocks
+		step.Spec.Operator, step.Spec.Edition, step.Blocks = "export", uint32(edition.Newest), blocks
 		outputs, err := operator.Export(t.Context(), step)
 		if err != nil {
 			t.Fatal(err)
@@ -225,15 +226,19 @@ func TestLargeExportReadsItsCheckpointOnceOnAnyThreads(t *testing.T) {
 		return b.OutputBaseline
 	}
 
-	prefix, want := export(edition.Newest, 1, nil)
+	prefix, want := export(1, nil)
 	if want[prefix+private.Fingerprints] == "" || data.Decoding == nil {
 		t.Fatal("the reference must have fingerprints, and the data must have blocks")
 	}
-	if !reflect.DeepEqual(baseline(prefix, want), baseline(export(edition.RowFiles-1, 1, nil))) {
+	_, inMemory, err := operator.ExportInOneFile(t.Context(), step, trained)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !reflect.DeepEqual(baseline(prefix, want), inMemory) {
 		t.Error("the output baseline differs from that of a table in memory")
 	}
 	for _, threads := range []int{1, 2, 5} {
-		if _, got := export(edition.Newest, threads, blocks); !reflect.DeepEqual(got, want) {
+		if _, got := export(threads, blocks); !reflect.DeepEqual(got, want) {
 			t.Errorf("%d threads wrote other files", threads)
 		}
 	}

@@ -34,6 +34,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -216,7 +217,7 @@ func (step Step) newSource(files []dataloader.File, header, missingValues []stri
 // verbatimColumns returns the columns whose numbers must keep their original spelling, because the model was
 // trained on that spelling.
 func verbatimColumns(schema model.Schema) []string {
-	if schema.Edition.Has(edition.SniffedFiles) {
+	if schema.Edition.Has(encoding.SniffedFiles) {
 		return schema.RawNames()
 	}
 	categories, _ := schema.ParseCategories(schema.Categories) // The model's own reader reports the error.

@@ -16,7 +16,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/runtime/scoring"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
@@ -29,11 +28,7 @@ const maxProbabilities = 100
 var Predict = define("predict", runPredict)
 
 func runPredict(ctx context.Context, step Step, config workflow.PredictConfig) (map[string]any, error) {
-	accepted := classesOrNumber
-	if edition.Edition(step.Spec.GetEdition()).Has(edition.RawPredictions) {
-		accepted = anyOutputs
-	}
-	m, stop, err := openModelFor(ctx, step, config.Model, accepted)
+	m, stop, err := openModelFor(ctx, step, config.Model, anyOutputs)
 	if err != nil {
 		return nil, err
 	}
@@ -64,7 +59,6 @@ func runPredict(ctx context.Context, step Step, config workflow.PredictConfig) (
 		return nil, DataError(err)
 	}
 	source, files := p.source, p.source.Files
-	p.omitsInvalid = edition.Edition(step.Spec.GetEdition()).Has(edition.MissingPredictions)
 	fields, err := p.plan(ctx, step, config.To)
 	if err != nil {
 		return nil, DataError(err)
@@ -177,10 +171,9 @@ type predictPipeline struct {
 	copy        *dataloader.Copy
 	// values counts the categorical values, and unknown those that the model never saw in training.
 	values, unknown int
-	// invalid counts the records whose prediction is not finite. With omitsInvalid they get missing values.
+	// invalid counts the records whose prediction is not finite. They get missing values.
 	invalid      int
 	firstInvalid dataloader.RecordPlace
-	omitsInvalid bool
 }
 
 // plan returns the columns of the output table, and sets p.passthrough and p.copy.
@@ -343,9 +336,7 @@ func (p *predictPipeline) run(ctx context.Context, output *tableOutput) error {
 					if p.invalid == 1 {
 						p.firstInvalid = next.locations[i]
 					}
-					if p.omitsInvalid {
-						clear(record[len(p.passthrough):])
-					}
+					clear(record[len(p.passthrough):])
 				}
 				if err := output.add(ctx, record); err != nil {
 					return err

@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"sync"
 
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/run/gpuerror"
 	"github.com/weir-ml/weir/internal/runtime/program"
 	"github.com/weir-ml/weir/model"
@@ -42,7 +41,6 @@ func startVerified(ctx context.Context, step Step, t model.Trained, b *model.Bun
 	}
 
 	resources := step.Spec.GetResources()
-	usesAllDevices := edition.Edition(step.Spec.GetEdition()).Has(edition.GPUInference)
 	startPool := func(devices []string, kind string) (func(), error) {
 		if len(devices) > 1 && dependsOnEarlierCalls(b.Spec) {
 			step.Notes.Notef("resources: the module uses 1 of %d %s, because its outputs may depend on earlier calls; reserve only one", len(devices), kind)
@@ -59,8 +57,8 @@ func startVerified(ctx context.Context, step Step, t model.Trained, b *model.Bun
 		b.Network = pool
 		return pool.stop, nil
 	}
-	if records == nil || !usesAllDevices {
-		noteUnusedGPUs(step, "a module predicts on a GPU only from edition 6, and if its verification records can be read")
+	if records == nil {
+		noteUnusedGPUs(step, "a module predicts on a GPU only if its verification records can be read")
 	} else if resources.GetGpus() > 0 {
 		var gpus []string
 		for i := range int(resources.GetGpus()) {
@@ -72,10 +70,7 @@ func startVerified(ctx context.Context, step Step, t model.Trained, b *model.Bun
 		}
 		noteUnusedGPUs(step, fmt.Sprintf("the module failed on a GPU (%v)", err))
 	}
-	cpus := 1
-	if usesAllDevices {
-		cpus = max(int(resources.GetCpuMillis()/1000), 1)
-	}
+	cpus := max(int(resources.GetCpuMillis()/1000), 1)
 	return startPool(make([]string, cpus), "CPUs")
 }
 

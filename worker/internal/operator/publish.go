@@ -8,7 +8,6 @@ import (
 	"io/fs"
 
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -52,9 +51,6 @@ func runAndPublish(ctx context.Context, op Operator, step Step) (map[string]any,
 // checkBucket rejects a disallowed URL before any work is done. The URL may have come from another step, and so may not
 // have been checked yet.
 func checkBucket(ctx context.Context, step Step, to string) error {
-	if !edition.Edition(step.Spec.GetEdition()).Has(edition.BucketOutputs) {
-		return Permanent(errors.New("to: the run started while some nodes could not write to buckets; upgrade them, and submit it again"))
-	}
 	if err := workflow.CheckTo(to); err != nil {
 		return Permanent(fmt.Errorf("to: %w", err))
 	}

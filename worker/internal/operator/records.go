@@ -6,13 +6,12 @@ import (
 	"fmt"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 )
 
 // resolveRecords is like resolve, but also accepts a directory with one record per file; see source.Files.Records.
 func (step Step) resolveRecords(ctx context.Context, data, label string, p dataloader.Preparation) ([]dataloader.File, error) {
-	if data == "" || isDataset(data) || p.Format != "" || !edition.Edition(step.Spec.GetEdition()).Has(edition.RawRecords) {
+	if data == "" || isDataset(data) || p.Format != "" {
 		return step.resolve(ctx, data, p)
 	}
 	records, err := step.files().Records(ctx, data, label)

@@ -122,16 +122,16 @@ func describeLabel(ctx context.Context, step Step, info scoring.Info, table data
 		schema.Target = &model.Feature{Name: info.Label, Scale: 1}
 	}
 	schema.Classes = slices.Clone(info.Classes)
-	data, err := dataloader.DescribeLikeWithHeader(ctx, step.files().Open, table.Files, table.Header, schema)
+	data, err := dataloader.DescribeLike(ctx, step.files().Open, table.Files, table.Header, schema)
 	if err != nil && info.HasClassIDs {
 		schema.Classes = info.ClassIDs()
-		if data, err := dataloader.DescribeLikeWithHeader(ctx, step.files().Open, table.Files, table.Header, schema); err == nil {
+		if data, err := dataloader.DescribeLike(ctx, step.files().Open, table.Files, table.Header, schema); err == nil {
 			return data, nil
 		}
 	}
 	if err != nil && slices.Equal(info.Classes, []string{"0", "1"}) { // Libraries convert boolean labels to integers.
 		schema.Classes = []string{"false", "true"}
-		if data, err := dataloader.DescribeLikeWithHeader(ctx, step.files().Open, table.Files, table.Header, schema); err == nil {
+		if data, err := dataloader.DescribeLike(ctx, step.files().Open, table.Files, table.Header, schema); err == nil {
 			return data, nil
 		}
 	}

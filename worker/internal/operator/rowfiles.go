@@ -11,7 +11,6 @@ import (
 
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/checkpoint/reader"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/model/rowfile"
 	"github.com/weir-ml/weir/internal/model/rowfile/rowdisk"
 	"github.com/weir-ml/weir/model"
@@ -52,9 +51,6 @@ func writeTables(ctx context.Context, step Step, dir string, trained model.Train
 // findRowBases returns a base for each table of the nearest version of the same name that a model continues. If the model was
 // exported to dir before, it returns the bases of that export, so that this one can repair it.
 func findRowBases(ctx context.Context, step Step, dir string, trained model.Trained) (bases []rowBase, err error) {
-	if !edition.Edition(step.Spec.GetEdition()).Has(edition.RowDifferences) || !trained.Schema.Edition.Has(edition.RowDifferences) {
-		return nil, nil
-	}
 	candidates := []string{dir}
 	for parent := trained.Base; parent != nil; parent = parent.Base {
 		if path.Dir(parent.Prefix) == path.Dir(dir) {

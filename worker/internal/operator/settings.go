@@ -52,8 +52,9 @@ func resolveSettings(ctx context.Context, step Step) (config string, err error) 
 				continue
 			}
 			trained.Schema.Edition = edition.Edition(step.Spec.GetEdition())
-			if operator.Trains || !trained.Schema.Edition.Has(edition.ImportedModels) {
-				return "", importedModelError(setting.Name, trained.Name, operator)
+			if operator.Trains {
+				return "", Permanent(fmt.Errorf("%s: %s is an imported model, but %s accepts only models trained by Weir; "+
+					"remove the setting to train from scratch", setting.Name, trained.Name, operator.Name))
 			}
 			if err := set(setting.Name, trained); err != nil {
 				return "", err
@@ -119,15 +120,6 @@ func resolveSettings(ctx context.Context, step Step) (config string, err error) 
 	return string(content), err
 }
 
-// importedModelError rejects an imported model in a training job, or in a run of an earlier edition.
-func importedModelError(setting, name string, operator *workflow.Operator) error {
-	advice := "upgrade all nodes and submit the run again"
-	if operator.Trains {
-		advice = "remove the setting to train from scratch"
-	}
-	return Permanent(fmt.Errorf("%s: %s is an imported model, but %s accepts only models trained by Weir; %s", setting, name, operator.Name, advice))
-}
-
 // describeExported fills in t from the description file of an exported model.
 func describeExported(ctx context.Context, step Step, t *model.Trained) error {
 	content, err := step.Store.Get(ctx, path.Join(t.Prefix, model.DescriptionFile), model.MaxDescriptionBytes)
@@ -178,7 +170,7 @@ func tableFor(ctx context.Context, step Step, name string, trained model.Trained
 		return dataloader.Dataset{}, Permanent(fmt.Errorf("%s has no header line and %d fields, but the model's training files had %d with the label %s; "+
 			"add the label, or set header: [NAMES]", path.Base(table.Files[0].Path), len(table.Header), len(schema.Read.Header), schema.Label))
 	}
-	data, err := dataloader.DescribeLikeWithHeader(ctx, step.files().Open, table.Files, table.Header, schema)
+	data, err := dataloader.DescribeLike(ctx, step.files().Open, table.Files, table.Header, schema)
 	if err == nil {
 		categories, _ := model.ParseCategories(schema.Categories) // Describing the files has parsed them.
 		err = requireColumns(ctx, step, step.files().Open, data.Source(), slices.Concat(p.Inputs, model.Columns(categories), schema.RawNames()))

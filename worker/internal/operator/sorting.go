@@ -1,7 +1,6 @@
 package operator
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -45,7 +44,6 @@ type sortedRecords struct {
 	budget  *memoryBudget
 	markers *model.Markers
 	notes   *Notes
-	typed   bool // see edition.TypedFormulas
 	items   []sortable
 }
 
@@ -63,9 +61,6 @@ func (s *sortedRecords) add(r row) error {
 			continue
 		}
 		item.values[k] = formula.Field(text, nil)
-		if !s.typed {
-			continue
-		}
 		origin := r.origins[key.index]
 		s.keys[k].isText = key.isText || origin.IsText()
 		// The order of day and month is inferred from the whole column, since few of its records may reach the sort.
@@ -97,24 +92,17 @@ func holdsTimes(text string, origin *formula.Origin) (bool, error) {
 // convert parses the values of key k as numbers or times, if the whole column has that type.
 func (s *sortedRecords) convert(k int) error {
 	key := &s.keys[k]
-	toNumber := func(text string) (formula.Value, error) { return fieldValue(text, formula.Number, s.markers) }
-	if s.typed {
-		toNumber = func(text string) (formula.Value, error) { return dataloader.ExactQuantity(text, s.markers) }
-	}
+	toNumber := func(text string) (formula.Value, error) { return dataloader.ExactQuantity(text, s.markers) }
 	firstInvalid := slices.IndexFunc(s.items, func(item sortable) bool { _, err := toNumber(item.values[k].Text); return err != nil })
 	if firstInvalid < 0 {
 		for _, item := range s.items {
 			if v := &item.values[k]; v.Is {
 				*v, _ = toNumber(v.Text) // The search above found no error.
-				v.Is = v.Is || !s.typed  // Earlier editions sort a placeholder such as "?" by its number.
 			}
 		}
 		return nil
 	}
 	key.isText = true
-	if !s.typed {
-		return nil
-	}
 	detector := dataloader.NewTypeDetector(s.markers)
 	for _, item := range s.items {
 		detector.Add(item.values[k].Text)
@@ -172,12 +160,10 @@ func (s *sortedRecords) compare(a, b sortable, k int, key sortKey) int {
 		return -1
 	case !x.Is && y.Is:
 		return 1
-	case !x.Is && s.typed:
+	case !x.Is:
 		return 0
 	case key.isText:
 		return strings.Compare(a.record[key.index], b.record[key.index]) * key.direction
-	case !s.typed:
-		return cmp.Compare(x.Number, y.Number) * key.direction
 	}
 	return formula.Compare(x, y) * key.direction
 }

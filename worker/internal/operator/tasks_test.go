@@ -23,7 +23,7 @@ func TestEachOfSeveralLabelsIsScoredOnItsOwnRecords(t *testing.T) {
 	defer store.Close()
 	run := func(op operator.Operator, config any) (map[string]any, error) {
 		step := newStep(t, store, config)
-		step.Spec.Edition = uint32(edition.SeveralLabels)
+		step.Spec.Edition = uint32(edition.Newest)
 		return op(t.Context(), step)
 	}
 	must := func(outputs map[string]any, err error) map[string]any {

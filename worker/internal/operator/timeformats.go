@@ -33,9 +33,9 @@ type timeSpelling struct {
 	isAmbiguous bool // whether it has a date that is valid in both orders of day and month
 }
 
-// newTimeFormatCheck returns nil in editions whose formulas also compare spellings.
+// newTimeFormatCheck returns nil if there are no keys.
 func (t *transformation) newTimeFormatCheck(setting string, advice func(column string) string, keys *keyColumns) *timeFormatCheck {
-	if !t.edition.Has(edition.TypedFormulas) || len(keys.names) == 0 {
+	if len(keys.names) == 0 {
 		return nil
 	}
 	return &timeFormatCheck{

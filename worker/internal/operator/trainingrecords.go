@@ -9,7 +9,6 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/model/private"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/worker/internal/seen"
@@ -20,7 +19,7 @@ type unknownRecords struct{ error }
 
 // tracksRecords reports whether a step must know the training records of a model.
 func (step Step) tracksRecords(t model.Trained) bool {
-	return edition.Edition(step.Spec.GetEdition()).Has(edition.SeenRecords) && !t.IsImported() && t.Spec.Catalog == nil
+	return !t.IsImported() && t.Spec.Catalog == nil
 }
 
 // trainingRecords returns the records that a model was trained on, as schema reads them. They include those of its

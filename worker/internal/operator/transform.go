@@ -324,7 +324,7 @@ func (t *transformation) plan(ctx context.Context) error {
 	}
 	t.numSlots = len(t.columns)
 	if t.config.Where != "" {
-		f, err := formula.Parse(t.edition, t.config.Where)
+		f, err := formula.Parse(t.config.Where)
 		if err != nil {
 			return fmt.Errorf("where: %s: %w", t.config.Where, err)
 		}
@@ -380,7 +380,7 @@ func (t *transformation) fieldOfFormula(name string, f *formula.Formula) dataloa
 func (t *transformation) planColumns() error {
 	pending := make(map[string]*formula.Formula)
 	for name, text := range t.config.New {
-		f, err := formula.Parse(t.edition, text)
+		f, err := formula.Parse(text)
 		if err != nil {
 			return fmt.Errorf("%s: %s: %w", name, text, err)
 		}
@@ -472,7 +472,7 @@ func (t *transformation) run(ctx context.Context, output *tableOutput) error {
 	}
 	var sorted *sortedRecords
 	if len(t.sort) > 0 {
-		sorted = &sortedRecords{keys: t.sort, budget: t.budget, markers: &t.markers, notes: t.step.Notes, typed: t.edition.Has(edition.TypedFormulas)}
+		sorted = &sortedRecords{keys: t.sort, budget: t.budget, markers: &t.markers, notes: t.step.Notes}
 	}
 	last := func(r row) error { return write(r.fields) }
 	if sorted != nil {

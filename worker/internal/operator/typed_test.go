@@ -87,63 +87,52 @@ func TestFormulasReadTypedValues(t *testing.T) {
 	readers := tables.write("readers.csv", "n,since\n1,13.01.2020\n2,01.02.2020\n3,02.01.2020\n")
 	where := func(formula string) string { return `{"columns": ["n"], "where": ` + strconv.Quote(formula) + `}` }
 	value := func(formula string) string { return `{"new": {"r": ` + strconv.Quote(formula) + `}}` }
-	for _, c := range []struct{ settings, want, before string }{
-		{where(`lent >= "2024-03-01"`), "3 4", "1 2"},
-		{where(`lent == "2024-03-01"`), "4", ""},
-		{where(`lent >= "01.03.2024"`), "3 4", "1 2 3 4"},
-		{where(`lent >= "2024-02"`), "3 4", "1 2"},
-		{where(`due > lent`), "1 2 3 4", "3 4"},
-		{where(`back != "lost" and back > due`), "4", "1 3 4"},
-		{where(`vague == "01/02/2024"`), "1", "1"},
-		{where(`reader == 9100000000000000012`), "2", "1 2 3 4"},
-		{where(`code == "007"`), "1", "1"},
-		{where(`trim(lent) < trim(due)`), "3 4", "3 4"},
-		{where(`code != ""`), "1 2 3", ""},
-		{where(`missing(pages)`), "2", ""},
-		{where(`pages == "?"`), "2", "2"},
-		{where(`n in 2..pages`), "3 4", "3 4"},
-		{value(`month(lent)`), "1 11 6 3", "   "},
-		{value(`month(vague, MDY)`), "1 2 3 1", "in edition 3 or later"},
-		{value(`time(lent)`), "2024-01-28 2023-11-30 2024-06-02 2024-03-01", "in edition 3 or later"},
-		{value(`reader % 10`), "1 2 3 1", "0 0 0 0"},
-		{
-			value(`reader * 2 + 1`), "18200000000000000023 18200000000000000025 18200000000000000027 18200000000000000023",
-			strings.TrimSpace(strings.Repeat("18200000000000000000 ", 4)),
-		},
-		{value(`replace(lent, ".", "")`), "28012024 30112023 02062024 01032024", "   "},
-		{value(`n ** -1 > 0.4`), "true true false false", "   "},
-		{`{"sort": ["-lent"], "columns": ["n"]}`, "3 4 1 2", "2 1 3 4"},
-		{`{"sort": ["-reader"], "columns": ["n"]}`, "3 2 1 4", "1 2 3 4"},
-		{`{"sort": ["pages"], "columns": ["n"]}`, "4 1 3 2", "2 4 1 3"},
-		{`{"sort": ["lent"], "where": "n > 2", "columns": ["n"]}`, "4 3", "4 3"},
-		{`{"new": {"d": "lent"}, "where": "d < \"2024-01-01\"", "columns": ["n"]}`, "2", "3 4"},
-		{
-			`{"new": {"r": "max(lent)"}, "group": ["reader"], "sort": ["r"]}`, "30.11.2023 01.03.2024 02.06.2024",
-			"02.06.2024 28.01.2024 30.11.2023",
-		},
-		{`{"new": {"all": "1", "r": "max(pages)"}, "group": ["all"]}`, "100", "?"},
-		{`{"join": [{"data": ` + strconv.Quote(readers) + `, "on": "n", "otherwise": "keep"}], "new": {"r": "month(since)"}}`, "1 2 1 ", "   "},
-		{`{"sort": ["-lent"], "unique": ["reader"], "sort_first": true, "columns": ["n"]}`, "3 4 2", "2 1 3"},
+	for _, c := range []struct{ settings, want string }{
+		{where(`lent >= "2024-03-01"`), "3 4"},
+		{where(`lent == "2024-03-01"`), "4"},
+		{where(`lent >= "01.03.2024"`), "3 4"},
+		{where(`lent >= "2024-02"`), "3 4"},
+		{where(`due > lent`), "1 2 3 4"},
+		{where(`back != "lost" and back > due`), "4"},
+		{where(`vague == "01/02/2024"`), "1"},
+		{where(`reader == 9100000000000000012`), "2"},
+		{where(`code == "007"`), "1"},
+		{where(`trim(lent) < trim(due)`), "3 4"},
+		{where(`code != ""`), "1 2 3"},
+		{where(`missing(pages)`), "2"},
+		{where(`pages == "?"`), "2"},
+		{where(`n in 2..pages`), "3 4"},
+		{value(`month(lent)`), "1 11 6 3"},
+		{value(`month(vague, MDY)`), "1 2 3 1"},
+		{value(`time(lent)`), "2024-01-28 2023-11-30 2024-06-02 2024-03-01"},
+		{value(`reader % 10`), "1 2 3 1"},
+		{value(`reader * 2 + 1`), "18200000000000000023 18200000000000000025 18200000000000000027 18200000000000000023"},
+		{value(`replace(lent, ".", "")`), "28012024 30112023 02062024 01032024"},
+		{value(`n ** -1 > 0.4`), "true true false false"},
+		{`{"sort": ["-lent"], "columns": ["n"]}`, "3 4 1 2"},
+		{`{"sort": ["-reader"], "columns": ["n"]}`, "3 2 1 4"},
+		{`{"sort": ["pages"], "columns": ["n"]}`, "4 1 3 2"},
+		{`{"sort": ["lent"], "where": "n > 2", "columns": ["n"]}`, "4 3"},
+		{`{"new": {"d": "lent"}, "where": "d < \"2024-01-01\"", "columns": ["n"]}`, "2"},
+		{`{"new": {"r": "max(lent)"}, "group": ["reader"], "sort": ["r"]}`, "30.11.2023 01.03.2024 02.06.2024"},
+		{`{"new": {"all": "1", "r": "max(pages)"}, "group": ["all"]}`, "100"},
+		{`{"join": [{"data": ` + strconv.Quote(readers) + `, "on": "n", "otherwise": "keep"}], "new": {"r": "month(since)"}}`, "1 2 1 "},
+		{`{"sort": ["-lent"], "unique": ["reader"], "sort_first": true, "columns": ["n"]}`, "3 4 2"},
 
-		{value(`month(back)`), `loans.csv:3: column back: "lost" is not a time`, "2   3"},
-		{value(`coalesce(year(back), 0)`), `loans.csv:3: column back: "lost" is not a time`, "2024 0 0 2024"},
-		{where(`due < back`), `loans.csv:3: column back: "lost" is not a time`, "1 2 3 4"},
-		{where(`lent > "spring 2024"`), `cannot compare a time with "spring 2024"`, ""},
-		{where(`fee > pages`), `loans.csv:4: column fee: "free" is not a number`, "3 4"},
-		{value(`reader * 31 % 10`), "has more than 64 bits", ""},
-		{`{"sort": ["back"], "columns": ["n"]}`, `loans.csv:3: column back: "lost" is not a time`, "1 4 3 2"},
-		{`{"new": {"r": "min(back)"}, "group": ["reader"]}`, `loans.csv:3: column back: "lost" is not a time`, "2024-02-01 lost ?"},
+		{value(`month(back)`), `loans.csv:3: column back: "lost" is not a time`},
+		{value(`coalesce(year(back), 0)`), `loans.csv:3: column back: "lost" is not a time`},
+		{where(`due < back`), `loans.csv:3: column back: "lost" is not a time`},
+		{where(`lent > "spring 2024"`), `cannot compare a time with "spring 2024"`},
+		{where(`fee > pages`), `loans.csv:4: column fee: "free" is not a number`},
+		{value(`reader * 31 % 10`), "has more than 64 bits"},
+		{`{"sort": ["back"], "columns": ["n"]}`, `loans.csv:3: column back: "lost" is not a time`},
+		{`{"new": {"r": "min(back)"}, "group": ["reader"]}`, `loans.csv:3: column back: "lost" is not a time`},
 	} {
-		for e, want := range map[edition.Edition]string{edition.TypedFormulas: c.want, 2: c.before} {
-			if e == 2 && strings.Contains(c.settings, "* 31") {
-				continue // The remainder of a rounded number is arbitrary.
-			}
-			got, err := tables.column(e, data, c.settings)
-			isError := strings.Contains(want, `"`) || strings.Contains(want, "edition") || strings.Contains(want, "bits")
-			if (isError && (err == nil || !operator.IsPermanent(err) || !strings.Contains(err.Error(), want))) ||
-				(!isError && (err != nil || strings.Join(got, " ") != want)) {
-				t.Errorf("edition %d: %s: got %q, %v; want %s", e, c.settings, got, err, want)
-			}
+		got, err := tables.column(edition.Newest, data, c.settings)
+		isError := strings.Contains(c.want, `"`) || strings.Contains(c.want, "bits")
+		if (isError && (err == nil || !operator.IsPermanent(err) || !strings.Contains(err.Error(), c.want))) ||
+			(!isError && (err != nil || strings.Join(got, " ") != c.want)) {
+			t.Errorf("%s: got %q, %v; want %s", c.settings, got, err, c.want)
 		}
 	}
 }

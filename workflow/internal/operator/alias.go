@@ -1,7 +1,6 @@
 package operator
 
 import (
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
@@ -9,10 +8,9 @@ var _ = register(Operator{
 	Name:    "alias",
 	Traits:  Traits{MovesAlias: true, SideEffects: true},
 	Doc:     "Point an alias at a registered version of a model or dataset. No new version is created. Submitting the workflow requires the operator role.",
-	Since:   edition.Approvals,
 	Summary: []string{"{name}", "version {version}"},
 	Settings: ObjectOf(
-		Setting{Name: "model", Type: Type{Kind: Model, First: Exported}, Doc: "Model version: the output of an export step, or a name such as clicks@latest. Set either 'model' or 'data'."},
+		Setting{Name: "model", Type: Type{Kind: Model}, Doc: "Model version: the output of an export step, or a name such as clicks@latest. Set either 'model' or 'data'."},
 		Setting{Name: "data", Type: Type{Kind: File}, Doc: "Dataset version: a name such as clicks@latest, or an input that was given one."},
 		Setting{Name: "alias", Required: true, Type: Type{Kind: Text, Pattern: AliasPattern, Form: aliasDescription}, Doc: "Alias to create or move, such as champion."},
 	),

@@ -1,13 +1,10 @@
 package operator
 
-import "github.com/weir-ml/weir/internal/edition"
-
 var _ = register(Operator{
 	Name:   "approve",
 	Traits: Traits{Approves: true, SideEffects: true},
 	Doc: "Wait until a user approves or rejects. The step holds no resources while it waits. A rejection fails the step, and so does its 'timeout'. " +
 		"List the step in the 'after' of the steps that require the approval. See docs/guides/approvals.md.",
-	Since:   edition.Approvals,
 	Summary: []string{"approved by {user}"},
 	Settings: ObjectOf(
 		Setting{Name: "message", Type: Type{Kind: Text}, Doc: "Plain text for the approver, such as 'Deploy with accuracy ${steps.evaluate.accuracy}?'. It is truncated to 2,000 bytes."},

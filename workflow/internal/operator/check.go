@@ -2,7 +2,6 @@ package operator
 
 import (
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/text/formula"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
@@ -29,13 +28,12 @@ var _ = register(Operator{
 	Name: "check", position: 9,
 	Traits:   Traits{ReadsTables: true, Validates: true},
 	Doc:      "Validate a table against data quality expectations before it is used for training.",
-	Since:    edition.Tables,
 	Computes: true,
 	Settings: ObjectOf(
 		Setting{Name: "data", Required: true, Type: Type{Kind: File, Table: true}, Doc: tableFiles},
 		headerSetting,
 		readSetting,
-		Setting{Name: "expect", Type: Type{Kind: List, Items: &formulaType, AtMost: 1000}, Doc: "Conditions to check. A condition applies either to every record ('age in 0..120', 'city in [\"Rome\", \"Oslo\"]', 'end >= start') or to the whole table ('count() >= 1000', 'unique(id)', 'share(missing(age)) < 0.05', 'mean(price) < 50'). A record with a missing value does not violate a condition on that value. See docs/reference/expressions.md."},
+		Setting{Name: "expect", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtMost: 1000}, Doc: "Conditions to check. A condition applies either to every record ('age in 0..120', 'city in [\"Rome\", \"Oslo\"]', 'end >= start') or to the whole table ('count() >= 1000', 'unique(id)', 'share(missing(age)) < 0.05', 'mean(price) < 50'). A record with a missing value does not violate a condition on that value. See docs/reference/expressions.md."},
 		Setting{Name: "like", Type: Type{Kind: Dataset}, Doc: "Reference dataset for schema and drift checks. The table must have all columns of this dataset, and its numeric columns must have similar means."},
 		Setting{Name: "drift", Default: 0.5, Type: Type{Kind: Number, Range: greaterThan(0)}, Doc: "Maximum difference between a column's mean and its mean in the reference dataset, in standard deviations of the reference column."},
 		Setting{Name: "otherwise", Default: "fail", Type: OneOf("fail", "warn"), Doc: "Action if a check fails: 'fail' fails the step, and 'warn' only reports a warning."},

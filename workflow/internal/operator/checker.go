@@ -30,8 +30,7 @@ type Checker struct {
 	// the replicated state machine, so it must give the same result in every release: it adds no defaults and ignores
 	// unknown fields, aliases and newer choices.
 	Recheck bool
-	// LateChoices makes a recheck accept the choices that were added in edition.RecheckedChoices or later. It may be set
-	// only for a run that no earlier release can apply.
+	// LateChoices makes a recheck accept Type.lateChoices. It is the log rule of that name.
 	LateChoices bool
 	// EncodeCollections converts a list or mapping to a JSON string if the setting allows that; see Type.JSON.
 	EncodeCollections bool
@@ -64,9 +63,6 @@ func (loc Location) Field(name string, at syntax.Span, early bool) Location {
 	return Location{Path: path, At: at, Early: early || loc.Early}
 }
 
-// Value names the value at loc, as a feature that needs an edition.
-func (loc Location) Value() string { return "this value of " + loc.Path }
-
 // Check validates n against t and returns its JSON value. If ok is false, the problem has been reported.
 func (c *Checker) Check(t Type, n *syntax.Node, loc Location) (value any, ok bool) {
 	if n.Value == syntax.Invalid {
@@ -93,7 +89,6 @@ func (c *Checker) Check(t Type, n *syntax.Node, loc Location) (value any, ok boo
 		return value, ok
 	}
 	if or := t.Or; or != nil && !c.Recheck && ((or.Kind == List && n.Form == syntax.FormList) || (or.Kind == Map && n.Form == syntax.FormMapping)) {
-		c.Need.Add(t.OrSince, loc.Value())
 		t = *or
 	}
 	switch t.Kind {
@@ -141,14 +136,11 @@ func (c *Checker) Check(t Type, n *syntax.Node, loc Location) (value any, ok boo
 	return c.checkNumber(t, n, loc)
 }
 
-// recheckedEdition is the newest edition whose settings are listed in the messages of a recheck.
-const recheckedEdition edition.Edition = 2
-
 // reportMismatch reports that n is not of type t.
 func (c *Checker) reportMismatch(t Type, n *syntax.Node, loc Location) (any, bool) {
 	want := t.Expectation()
 	if c.Recheck && t.Kind == Object { // This text enters the replicated state, so it omits aliases and newer settings.
-		t.Settings = slices.DeleteFunc(slices.Clone(t.Settings), func(s Setting) bool { return s.Since > recheckedEdition })
+		t.Settings = slices.DeleteFunc(slices.Clone(t.Settings), func(s Setting) bool { return s.Unlisted })
 		want = "a mapping with " + CommaList(t.Names())
 	}
 	if c.Recheck && t.Kind == Model { // The value is an output of a command.
@@ -342,11 +334,9 @@ func (c *Checker) checkLength(t Type, count int, n *syntax.Node, loc Location) b
 }
 
 func (c *Checker) checkString(t Type, n *syntax.Node, loc Location) (any, bool) {
-	if c.Recheck && t.minEditionOf != nil {
-		// Earlier releases reject a newer choice here, and the state must not differ; see SplitConfig.Robust.
+	if c.Recheck && len(t.movedChoices)+len(t.lateChoices) > 0 {
 		t.Choices = slices.DeleteFunc(slices.Clone(t.Choices), func(choice string) bool {
-			since := t.minEditionOf(choice)
-			return since > edition.First && (!c.LateChoices || since < edition.RecheckedChoices)
+			return slices.Contains(t.movedChoices, choice) || (!c.LateChoices && slices.Contains(t.lateChoices, choice))
 		})
 	}
 	text, isText := n.Value.(string)
@@ -373,9 +363,6 @@ func (c *Checker) checkString(t Type, n *syntax.Node, loc Location) (any, bool) 
 	if len(t.Choices) > 0 && !slices.Contains(t.Choices, unescaped) {
 		c.Report(n.At, "%s must be %s, got %q", loc.Path, t.Expectation(), syntax.Shorten(unescaped))
 		return nil, false
-	}
-	if t.minEditionOf != nil && !c.Recheck {
-		c.Need.Add(t.minEditionOf(unescaped), loc.Value())
 	}
 	if t.Pattern != "" && !CompiledPattern(t.Pattern).MatchString(unescaped) {
 		c.Report(n.At, "%s must be %s, got %q", loc.Path, t.Form, syntax.Shorten(unescaped))
@@ -429,10 +416,8 @@ func (c *Checker) checkNumber(t Type, n *syntax.Node, loc Location) (any, bool) 
 		c.Report(n.At, "%s is ambiguous: some YAML parsers read it as octal; remove the leading 0, or write 0o for octal", n.Text)
 		return nil, false
 	}
-	if t.ZeroSince != 0 && c.Recheck {
+	if t.zeroIsLiteral && c.Recheck {
 		t.Range.AboveLow = true
-	} else if x == 0 {
-		c.Need.Add(t.ZeroSince, loc.Value())
 	}
 	if !t.Range.contains(x) {
 		c.Report(n.At, "%s must be %s, got %s", loc.Path, t.Range, n)

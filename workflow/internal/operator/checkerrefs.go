@@ -6,7 +6,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/workflow/internal/expression"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
@@ -50,21 +49,17 @@ func (c *Checker) resolveWhole(t Type, n *syntax.Node, r expression.Reference, l
 		c.Report(n.At, "%s must be known before the run starts, so it cannot come from a step", loc.Path)
 		return nil, false
 	case t.Table && (target.Kind == Dataset || (target.Kind == "" && target.isComposite())):
-		c.Need.Add(edition.ImportedModels, loc.Value())
 		return forceString(n), true
 	case !t.Kind.Accepts(target.Kind):
 		c.Report(n.At, "%s must be %s, but %s is %s", loc.Path, t.Expectation(), strings.Join(r.Path, "."), WithArticle(target.Kind))
 		return nil, false
 	case t.Kind == Text && target.isComposite():
-		c.Need.Add(edition.Names, loc.Value())
 		return forceString(n), true
 	case t.JSON && !target.FromStep && isCollection(target.Value):
-		c.Need.Add(edition.ListValues, loc.Value())
 		return syntax.NodeOf(target.Value.EmbeddedText(), n.At), false
 	case t.JSON && !target.FromStep && target.Value != nil && target.Value.Form == syntax.FormNull:
 		return syntax.NodeOf(target.Value.EmbeddedText(), n.At), false
 	}
-	c.Need.Add(t.editionFor(target.Kind), loc.Value())
 	switch {
 	case target.Value != nil && (loc.Early || !target.FromStep):
 		return target.Value, false
@@ -142,7 +137,6 @@ func (c *Checker) resolveEmbedded(t Type, n *syntax.Node, text string, found []e
 			return placeholder(t, n.At), false
 		default:
 			deferred = true
-			c.Need.Add(t.editionFor(target.Kind), loc.Value())
 			result.WriteString(text[r.Start:r.End])
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
@@ -63,15 +62,15 @@ var _ = register(Operator{
 	Settings: ObjectOf(
 		Setting{Name: "command", Required: true, Type: Type{Kind: List, Items: &Type{Kind: Text, JSON: true}, AtLeast: 1}, Doc: "Program and arguments. The command is not run in a shell."},
 		Setting{Name: "environment", Type: Type{Kind: Map, Items: &Type{Kind: Text, JSON: true}}, Doc: "Environment variables, in addition to PATH, HOME, LANG and TZ."},
-		Setting{Name: "files", Since: edition.StoredValues, Type: Type{Kind: Map, Items: &Type{Kind: Text}, AtMost: 1000}, Doc: "Files and directories that the command outputs, such as {table: out/clean.parquet}. A pattern such as table.* selects the one file that matches. A step that references the output, here ${steps.NAME.table}, receives a path on its own node."},
+		Setting{Name: "files", Type: Type{Kind: Map, Items: &Type{Kind: Text}, AtMost: 1000}, Doc: "Files and directories that the command outputs, such as {table: out/clean.parquet}. A pattern such as table.* selects the one file that matches. A step that references the output, here ${steps.NAME.table}, receives a path on its own node."},
 		valueFilesSetting, linksSetting, mlflowSetting,
-		Setting{Name: "code", Since: edition.StoredValues, Type: Type{Kind: Text}, Doc: "Directory to copy into the command's work directory, relative to the workflow file, or 'none' for an empty work directory. In a Git repository, tracked files and untracked files that are not ignored are copied. Elsewhere, all files except dotfiles are copied. The workflow file, credential files and Weir's own directories are excluded. More than 64 MiB is an error. Each command has a separate work directory, which is deleted afterward. Default: the workflow's directory."},
-		Setting{Name: "processes", Since: edition.Placement, Early: true, Type: Type{Kind: Elastic, Range: Between(1, 4096), RangeSince: edition.GangRecovery}, Doc: "Number of processes to run together (gang scheduling), on one or more nodes. They find each other through RANK, WORLD_SIZE, MASTER_ADDR and MASTER_PORT, as torch.distributed expects. They start together; if one is lost, all restart from the last checkpoint. Outputs and files are taken from rank 0, with the shards of all ranks; see 'rank_files'. A range such as 2..8 makes the gang elastic: it starts with as many processes as fit, and changes its size by restarting from its checkpoint. See docs/guides/distributed-scripts.md."},
-		Setting{Name: "checkpoints", Since: edition.SharedCheckpoints, Early: true, Type: OneOf(SharedCheckpoints), Doc: "With 'shared', $WEIR_CHECKPOINTS is one directory for all processes on a node, at the same path on every node and start. A checkpoint has all files of all nodes, and Weir deletes none of them. Use it for Hugging Face Trainer, Lightning, Accelerate and FSDP. Default: each process has its own directory, and that of rank 0 is restored for all; a restart fails if other ranks had files of their own."},
+		Setting{Name: "code", Type: Type{Kind: Text}, Doc: "Directory to copy into the command's work directory, relative to the workflow file, or 'none' for an empty work directory. In a Git repository, tracked files and untracked files that are not ignored are copied. Elsewhere, all files except dotfiles are copied. The workflow file, credential files and Weir's own directories are excluded. More than 64 MiB is an error. Each command has a separate work directory, which is deleted afterward. Default: the workflow's directory."},
+		Setting{Name: "processes", Early: true, Type: Type{Kind: Elastic, Range: Between(1, 4096)}, Doc: "Number of processes to run together (gang scheduling), on one or more nodes. They find each other through RANK, WORLD_SIZE, MASTER_ADDR and MASTER_PORT, as torch.distributed expects. They start together; if one is lost, all restart from the last checkpoint. Outputs and files are taken from rank 0, with the shards of all ranks; see 'rank_files'. A range such as 2..8 makes the gang elastic: it starts with as many processes as fit, and changes its size by restarting from its checkpoint. See docs/guides/distributed-scripts.md."},
+		Setting{Name: "checkpoints", Early: true, Type: OneOf(SharedCheckpoints), Doc: "With 'shared', $WEIR_CHECKPOINTS is one directory for all processes on a node, at the same path on every node and start. A checkpoint has all files of all nodes, and Weir deletes none of them. Use it for Hugging Face Trainer, Lightning, Accelerate and FSDP. Default: each process has its own directory, and that of rank 0 is restored for all; a restart fails if other ranks had files of their own."},
 		rankFilesSetting,
 		reproducibleSetting, startOverSetting, acceptLostStateSetting, instructionSetSetting, commandForkSetting,
-		Setting{Name: "stall", Since: edition.GangRecovery, Early: true, Type: Type{Kind: Duration, Range: Between(1000, 30*24*3_600_000)}, Doc: "Restart the command if none of its processes writes a metric, a log line or a checkpoint for this long, such as 10m. The run names the rank that differs from the others, with its stack. Each stall counts as a restart. Default: a gang that is idle for 10m is reported, but not restarted. See docs/guides/gang-recovery.md."},
-		Setting{Name: "sbatch", Since: edition.Placement, Early: true, Type: Type{Kind: Boolean}, Doc: "Run the program as a Slurm batch script, whose path is relative to the workflow file. Its #SBATCH directives set the step's nodes, resources and time limit, unless the step sets them. The script receives the SLURM_* variables and starts its tasks with srun. See docs/guides/slurm.md."},
+		Setting{Name: "stall", Early: true, Type: Type{Kind: Duration, Range: Between(1000, 30*24*3_600_000)}, Doc: "Restart the command if none of its processes writes a metric, a log line or a checkpoint for this long, such as 10m. The run names the rank that differs from the others, with its stack. Each stall counts as a restart. Default: a gang that is idle for 10m is reported, but not restarted. See docs/guides/gang-recovery.md."},
+		Setting{Name: "sbatch", Early: true, Type: Type{Kind: Boolean}, Doc: "Run the program as a Slurm batch script, whose path is relative to the workflow file. Its #SBATCH directives set the step's nodes, resources and time limit, unless the step sets them. The script receives the SLURM_* variables and starts its tasks with srun. See docs/guides/slurm.md."},
 	),
 	rule:        commandRule,
 	OpenOutputs: true,
@@ -79,7 +78,7 @@ var _ = register(Operator{
 })
 
 var valueFilesSetting = Setting{
-	Name: "value_files", Since: edition.ValueFiles, Type: Type{Kind: Map, Items: &Type{Kind: Text, JSON: true}, AtMost: 1000},
+	Name: "value_files", Type: Type{Kind: Map, Items: &Type{Kind: Text, JSON: true}, AtMost: 1000},
 	Doc: "Values that are written to files in the command's work directory before it starts, such as " +
 		`{ids.json: "${steps.list.ids}"}. A string is written as it is, and any other value as JSON. ` +
 		"Use it for values that may exceed the system's limit for an argument or variable, 128 KiB on Linux.",

@@ -40,7 +40,6 @@ var _ = register(Operator{
 	Name: "compare", position: 7,
 	Traits:   Traits{ReadsTables: true, Scores: true, Compares: true, Predicts: true},
 	Doc:      "Test whether a model is significantly better than a baseline. Both models are scored on the same records.",
-	Since:    edition.Compare,
 	Computes: true,
 	Settings: ObjectOf(
 		Setting{Name: "data", Required: true, Type: Type{Kind: Records}, Doc: "Data to compare on: the test set of a split step, or a table such as clicks-exam@1. Records that Weir trained either model on are left out."},
@@ -55,11 +54,11 @@ var _ = register(Operator{
 			Doc: "For two classes: maximum distance from 1 of the new model's calibration, as evaluate reports it. 0.1 allows 0.9 to 1.1. " +
 				"A model outside the limit is not better, even if there is no baseline. Default: no limit.",
 		},
-		Setting{Name: "label", Since: edition.SeveralLabels, Type: Type{Kind: Text}, Doc: "For a model with several labels: the label by which the models are compared. Default: the first."},
+		Setting{Name: "label", Type: Type{Kind: Text}, Doc: "For a model with several labels: the label by which the models are compared. Default: the first."},
 		Setting{Name: "weight", Since: edition.PopulationScores, Type: Type{Kind: Text}, Doc: "Column or formula that gives the weight of each record for both models, if the data is a table. Default: 1."},
 		scoredHeaderSetting,
 		scoredReadSetting,
-		zeroAsMissingSetting(edition.SparseScoring),
+		zeroAsMissingSetting,
 	),
 	Outputs: []Output{
 		{Name: "better", Kind: Boolean, Doc: "Whether the new model should replace the baseline."},

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/model/drift"
 	"github.com/weir-ml/weir/model"
@@ -24,7 +23,7 @@ type Drift struct {
 const maxDriftColumns = drift.MaxNumbers + drift.MaxCategories
 
 var driftSetting = Setting{
-	Name: "drift", Since: edition.DriftSettings, Optional: true,
+	Name: "drift", Optional: true,
 	Doc: "Drift detection for single inputs, or for the predictions as weir_prediction. An empty mapping removes all settings. Default: unchanged.",
 	Type: ObjectOf(
 		Setting{

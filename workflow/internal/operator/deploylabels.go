@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 )
 
 // Label holds the settings of one entry of a deployment's labels.
@@ -26,7 +25,7 @@ func (c *DeployConfig) LabelWindows() (windows []*weirv1.LabelWindow) {
 }
 
 var labelsSetting = Setting{
-	Name: "labels", Since: edition.FeedbackLabels,
+	Name: "labels",
 	Doc: "Labels that feedback supplies, by name, such as {click: {window: 1h, otherwise: 0}}. Logged requests are joined with their feedback, " +
 		"and 'data: deployment:NAME' reads the result. Requires 'log'. An empty mapping removes all labels. Default: unchanged.",
 	Type: Type{Kind: Map, AtMost: 16, Items: new(ObjectOf(

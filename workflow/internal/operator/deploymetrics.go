@@ -69,7 +69,7 @@ func listOf(value any) []any {
 
 // parseMetric parses a numeric per-record formula.
 func parseMetric(text string) (f *formula.Formula, problem string) {
-	f, err := formula.ParseNumber(text)
+	f, err := formula.ParseUntyped(text)
 	switch {
 	case err != nil:
 		return nil, fmt.Sprintf("%s: %v", syntax.Shorten(text), err)

@@ -2,7 +2,6 @@ package operator
 
 import (
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -39,19 +38,19 @@ var _ = register(Operator{
 	Computes: true,
 	Doc:      "Compute metrics and an evaluation report for a model on held-out data.",
 	Settings: ObjectOf(
-		Setting{Name: "data", Required: true, Type: Type{Kind: Records, First: Dataset}, Doc: "Data to evaluate on: the test set of a split step, or a table such as clicks-exam@1, which is read with the model's preprocessing. Records that Weir trained the model on are left out, unless the data is a training set."},
-		Setting{Name: "model", Required: true, Type: Type{Kind: Model, First: Trained}, Doc: "Model to evaluate."},
+		Setting{Name: "data", Required: true, Type: Type{Kind: Records}, Doc: "Data to evaluate on: the test set of a split step, or a table such as clicks-exam@1, which is read with the model's preprocessing. Records that Weir trained the model on are left out, unless the data is a training set."},
+		Setting{Name: "model", Required: true, Type: Type{Kind: Model}, Doc: "Model to evaluate."},
 		metricsSetting,
 		Setting{Name: "slices", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtMost: 10}, Doc: "Columns or categorical features, such as city or bin(age, 10), by which to break down the metrics and find where the model is weak. Metrics are reported for each of the 20 most frequent values. The columns do not have to be inputs of the model."},
-		Setting{Name: "importance", Since: edition.Reports, Type: Type{Kind: Boolean}, Doc: "Whether the report has the permutation importance of the model's columns. Default: only if it does not make the evaluation much slower."},
-		Setting{Name: "positive", Since: edition.Reports, Type: Type{Kind: Text}, Doc: "Positive class of a binary classifier, to which precision, recall and the curves refer. Default: the class of the model's decision threshold, or else the one chosen in training, such as 1, yes or the clearly rarer class."},
-		Setting{Name: "seen", Since: edition.Catalogs, Type: Type{Kind: Dataset}, Doc: "For a model with a catalog: earlier records, usually the training set. Their items are not candidates for the same user. Default: the earlier sets of the split, unless the test set has its own files."},
-		Setting{Name: "weight", Since: edition.Reports, Type: Type{Kind: Text}, Doc: "Column or formula that gives the weight of each record, if the data is a table. Default: 1."},
-		Setting{Name: "group", Since: edition.Reports, Type: Type{Kind: Text}, Doc: "Column that identifies related records, for group_auc and ndcg, if the data is a table. Default: the group that Weir trained the model with, if the table has it."},
-		Setting{Name: "label", Since: edition.SeveralLabels, Type: Type{Kind: Text}, Doc: "For a model with several labels: the label that the outputs and the report describe. Default: the first."},
+		Setting{Name: "importance", Type: Type{Kind: Boolean}, Doc: "Whether the report has the permutation importance of the model's columns. Default: only if it does not make the evaluation much slower."},
+		Setting{Name: "positive", Type: Type{Kind: Text}, Doc: "Positive class of a binary classifier, to which precision, recall and the curves refer. Default: the class of the model's decision threshold, or else the one chosen in training, such as 1, yes or the clearly rarer class."},
+		Setting{Name: "seen", Type: Type{Kind: Dataset}, Doc: "For a model with a catalog: earlier records, usually the training set. Their items are not candidates for the same user. Default: the earlier sets of the split, unless the test set has its own files."},
+		Setting{Name: "weight", Type: Type{Kind: Text}, Doc: "Column or formula that gives the weight of each record, if the data is a table. Default: 1."},
+		Setting{Name: "group", Type: Type{Kind: Text}, Doc: "Column that identifies related records, for group_auc and ndcg, if the data is a table. Default: the group that Weir trained the model with, if the table has it."},
+		Setting{Name: "label", Type: Type{Kind: Text}, Doc: "For a model with several labels: the label that the outputs and the report describe. Default: the first."},
 		scoredHeaderSetting,
 		scoredReadSetting,
-		zeroAsMissingSetting(edition.SparseScoring),
+		zeroAsMissingSetting,
 	),
 	Outputs: []Output{
 		{Name: "accuracy", Kind: Number, Doc: "Classification: fraction of the records whose class was predicted correctly."},

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
@@ -36,17 +35,17 @@ var _ = register(Operator{
 	Traits: Traits{Exports: true, SideEffects: true},
 	Doc:    "Convert a trained model to the serving format and add it to the model registry as a new version.",
 	Settings: ObjectOf(
-		Setting{Name: "model", Required: true, Type: Type{Kind: Model, First: Trained}, Doc: "Model to export: the output of a training step, a registered model, or a file output of a command. docs/guides/imported-models.md lists the formats."},
+		Setting{Name: "model", Required: true, Type: Type{Kind: Model}, Doc: "Model to export: the output of a training step, a registered model, or a file output of a command. docs/guides/imported-models.md lists the formats."},
 		Setting{Name: "name", Required: true, Type: Type{Kind: Text, Pattern: modelPattern, Form: modelDescription}, Doc: "Name of the model in the registry."},
 		Setting{Name: "alias", Type: Type{Kind: Text, Pattern: AliasPattern, Form: aliasDescription}, Doc: "Alias to assign to this version. For example, with the alias 'champion', NAME@champion refers to this version until the alias is moved. If the version is already registered under this name, only the alias moves."},
-		Setting{Name: "columns", Since: edition.ImportedModels, Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 1, AtMost: dataloader.MaxColumns}, Doc: "For a model file: names of the columns of its matrix input, or of its inputs, in the order of training."},
-		Setting{Name: "label", Since: edition.ImportedModels, Type: Type{Kind: Text}, Doc: "For a model file: column that the model predicts."},
-		Setting{Name: "classes", Since: edition.ImportedModels, Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 2}, Doc: "For a model file: values of the label, in the order of the model's probabilities."},
-		Setting{Name: "reference", Since: edition.ReferenceTables, Type: Type{Kind: File, Table: true}, Doc: "For a model file: table like its training data, preferably held-out records such as ${steps.split.test}, against which deployments measure drift. Only a summary is stored."},
-		zeroAsMissingSetting(edition.SparseModels),
-		Setting{Name: "path", Since: edition.SavedModels, Type: Type{Kind: Text}, Doc: "For a directory output: the model's file or directory within it, such as out/final."},
-		Setting{Name: "class", Since: edition.SavedModels, Type: Type{Kind: Text, Pattern: `^[A-Za-z_]\w*(\.[A-Za-z_]\w*)*:[A-Za-z_]\w*$`, Form: "a Python module and a class of it, such as net:Net"}, Doc: "For a PyTorch state dict: the module's class, such as net:Net. Its code must be in the directory output, or installed."},
-		Setting{Name: "arguments", Since: edition.SavedModels, Type: Type{Kind: Map, Items: &Type{Kind: JSON}}, Doc: "Arguments for the constructor of 'class', such as {hidden: 128}."},
+		Setting{Name: "columns", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 1, AtMost: dataloader.MaxColumns}, Doc: "For a model file: names of the columns of its matrix input, or of its inputs, in the order of training."},
+		Setting{Name: "label", Type: Type{Kind: Text}, Doc: "For a model file: column that the model predicts."},
+		Setting{Name: "classes", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 2}, Doc: "For a model file: values of the label, in the order of the model's probabilities."},
+		Setting{Name: "reference", Type: Type{Kind: File, Table: true}, Doc: "For a model file: table like its training data, preferably held-out records such as ${steps.split.test}, against which deployments measure drift. Only a summary is stored."},
+		zeroAsMissingSetting,
+		Setting{Name: "path", Type: Type{Kind: Text}, Doc: "For a directory output: the model's file or directory within it, such as out/final."},
+		Setting{Name: "class", Type: Type{Kind: Text, Pattern: `^[A-Za-z_]\w*(\.[A-Za-z_]\w*)*:[A-Za-z_]\w*$`, Form: "a Python module and a class of it, such as net:Net"}, Doc: "For a PyTorch state dict: the module's class, such as net:Net. Its code must be in the directory output, or installed."},
+		Setting{Name: "arguments", Type: Type{Kind: Map, Items: &Type{Kind: JSON}}, Doc: "Arguments for the constructor of 'class', such as {hidden: 128}."},
 	),
 	Outputs: []Output{
 		{Name: "model", Kind: Exported, Doc: "Registered model version."},
@@ -55,12 +54,10 @@ var _ = register(Operator{
 	Gang: oneWorker, Retries: 1, rule: aliasRule,
 })
 
-// zeroAsMissingSetting returns the zero_as_missing setting, which is shared by all operators that take a model file.
-func zeroAsMissingSetting(since edition.Edition) Setting {
-	return Setting{
-		Name: "zero_as_missing", Since: since, Type: Type{Kind: Boolean},
-		Doc: "For an XGBoost file: whether it was trained on a sparse matrix, in which zero means a missing value.",
-	}
+// zeroAsMissingSetting is shared by all operators that take a model file.
+var zeroAsMissingSetting = Setting{
+	Name: "zero_as_missing", Type: Type{Kind: Boolean},
+	Doc: "For an XGBoost file: whether it was trained on a sparse matrix, in which zero means a missing value.",
 }
 
 // aliasRule rejects the reserved alias "latest".

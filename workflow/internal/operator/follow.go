@@ -5,24 +5,23 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
 var (
 	followSetting = Setting{
-		Name: "follow", Since: edition.Streams, Type: Type{Kind: Boolean},
+		Name: "follow", Type: Type{Kind: Boolean},
 		Doc: "Streaming training: the train step keeps reading the files that are added to 'data', " +
 			"which is a directory, a bucket prefix, dataset:NAME or deployment:NAME. " +
 			"The first file fixes the columns, classes and scaling. No records are held out. See docs/guides/streaming.md.",
 	}
 	windowSetting = Setting{
-		Name: "window", Since: edition.Streams, Type: Type{Kind: Integer, Range: Between(1, 1<<26)},
+		Name: "window", Type: Type{Kind: Integer, Range: Between(1, 1<<26)},
 		Doc: "With 'follow': number of consecutive records to shuffle together, rounded up to whole training steps. " +
 			"Training waits until a window is full. Default: no shuffling.",
 	}
 	formatSetting = Setting{
-		Name: "format", Since: edition.StreamFormats, Type: OneOf("csv", "tsv", "jsonl", "libsvm", "tfrecord", "parquet"),
+		Name: "format", Type: OneOf("csv", "tsv", "jsonl", "libsvm", "tfrecord", "parquet"),
 		Doc: "With 'follow': format of the files whose names have no known extension, such as part-00000. Default: they are reported and not read.",
 	}
 )

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
@@ -21,15 +20,15 @@ var gangSettings = []Setting{
 	{Name: "workers", Default: 2, Early: true, Type: Type{Kind: Elastic, Range: Between(1, MaxGang)}, Doc: "Number of worker processes; it cannot exceed 'replicas'. It affects throughput, not the result. A range such as 2..8 enables elastic training: the job starts with the minimum, grows into idle capacity, and shrinks when other work needs that capacity. Without 'workers' and 'servers', a built-in model on a single node trains in one process."},
 	{Name: "servers", Default: 2, Early: true, Type: Type{Kind: Integer, Range: Between(1, MaxGang)}, Doc: "Number of parameter servers; it cannot exceed 'partitions'. It affects throughput, not the result."},
 	{Name: "copies", Type: Type{Kind: Integer, Range: Between(1, 16)}, Doc: "Number of copies of each partition, each on a different parameter server. As long as one copy survives, no progress is lost when a server or node fails. It affects server memory and throughput, not the result. Default: 2 if the servers are on several nodes, otherwise 1."},
-	{Name: "rebalance", Since: edition.Rebalancing, Type: Type{Kind: Boolean}, Doc: "Whether replicas move off a worker that is steadily slow, and the worker moves to a node with idle capacity. It affects throughput, not the result. Default: true."},
+	{Name: "rebalance", Type: Type{Kind: Boolean}, Doc: "Whether replicas move off a worker that is steadily slow, and the worker moves to a node with idle capacity. It affects throughput, not the result. Default: true."},
 	{Name: "checkpoint_every", Default: DefaultCheckpointEvery, Type: Type{Kind: Integer, Range: Between(1, 1<<31)}, Doc: "Training steps between checkpoints. A checkpoint is also written by time (see 'checkpoint_interval') and after the last step. A checkpoint is skipped if the previous one is still being written. If you omit this setting, checkpoints are also skipped so that they take at most 1% of the time, and only time counts if 'checkpoint_interval' is set or a checkpoint costs more than 1.5 seconds. A value that you set is followed, except that a job with two copies of each partition applies the 1% limit to the value 100."},
-	{Name: "checkpoint_interval", Since: edition.CheckpointInterval, Type: Type{Kind: Duration, Range: Between(1000, 30*24*3_600_000)}, Doc: "Time between checkpoints, such as 5m. It bounds the work that a rollback loses, and does not affect the result. Default: at most a minute, or 40 times the cost of a checkpoint if that is longer, up to 10 minutes."},
+	{Name: "checkpoint_interval", Type: Type{Kind: Duration, Range: Between(1000, 30*24*3_600_000)}, Doc: "Time between checkpoints, such as 5m. It bounds the work that a rollback loses, and does not affect the result. Default: at most a minute, or 40 times the cost of a checkpoint if that is longer, up to 10 minutes."},
 	// The default keeps one checkpoint to roll back to. It keeps two more in case that checkpoint is damaged, because
 	// storage failures are correlated.
 	{Name: "checkpoint_keep", Default: 3, Type: Type{Kind: Integer, Range: Between(1, 1000)}, Doc: "Number of recent checkpoints to keep. Older ones are deleted."},
-	{Name: "checkpoint_history", Since: edition.Forks, Type: Type{Kind: Boolean}, Doc: "Also keep older checkpoints, at intervals that double with their age, so that a fork or 'weir run records' replays fewer steps. That is about one more checkpoint for each doubling of their number. Default: false."},
+	{Name: "checkpoint_history", Type: Type{Kind: Boolean}, Doc: "Also keep older checkpoints, at intervals that double with their age, so that a fork or 'weir run records' replays fewer steps. That is about one more checkpoint for each doubling of their number. Default: false."},
 	{Name: "clip_norm", Type: Type{Kind: Number, Range: greaterThan(0)}, Doc: "Gradient clipping: maximum global norm of the mean gradient. A larger gradient is scaled down to this norm. Default: no clipping."},
-	{Name: "transfer_precision", Since: edition.TransferPrecision, Type: OneOf("fp32", "bf16", "int8"), Doc: "Precision of the gradients and parameter updates that cross the network, in both directions. 'bf16' halves the bytes, and 'int8' reduces them to a quarter. The optimizer keeps 32 bits, and embedding rows are sent in full. It changes the result, which remains deterministic and independent of the number of processes. Default: fp32."},
+	{Name: "transfer_precision", Type: OneOf("fp32", "bf16", "int8"), Doc: "Precision of the gradients and parameter updates that cross the network, in both directions. 'bf16' halves the bytes, and 'int8' reduces them to a quarter. The optimizer keeps 32 bits, and embedding rows are sent in full. It changes the result, which remains deterministic and independent of the number of processes. Default: fp32."},
 	{Name: "non_finite", Default: "fail", Type: OneOf("fail", "skip"), Doc: "Action when a gradient or its square contains NaN or infinity: 'fail' stops the training job with an error, and 'skip' skips that training step and counts it as skipped."},
 }
 

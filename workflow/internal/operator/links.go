@@ -6,12 +6,10 @@ import (
 	"maps"
 	"slices"
 	"strings"
-
-	"github.com/weir-ml/weir/internal/edition"
 )
 
 var linksSetting = Setting{
-	Name: "links", Since: edition.Repositories, Type: Type{Kind: Map, Items: &Type{Kind: Text, JSON: true}, AtMost: 100},
+	Name: "links", Type: Type{Kind: Map, Items: &Type{Kind: Text, JSON: true}, AtMost: 100},
 	Doc: `Files and directories that appear in the command's work directory as symbolic links, such as {data: "${inputs.images}"}. ` +
 		"A link replaces the code at its path, and is not part of an output directory. See docs/guides/repositories.md.",
 }

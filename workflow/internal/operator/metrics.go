@@ -3,7 +3,6 @@ package operator
 import (
 	"slices"
 
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/model/evaluation"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow/internal/expression"
@@ -11,7 +10,7 @@ import (
 )
 
 var metricsSetting = Setting{
-	Name: "metrics", Since: edition.RankingMetrics, Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 1, AtMost: 20},
+	Name: "metrics", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 1, AtMost: 20},
 	Doc: "Further metrics: normalized_entropy, group_auc, ndcg@K, recall@K, mrr or mrr@K, as in ndcg@10. " +
 		"Each becomes an output of the same name. All but the first need groups or a catalog. See docs/guides/ranking.md.",
 }
@@ -51,12 +50,7 @@ var rankingChoices = []string{
 // comparedMetricType is the type of the setting "metric" of compare.
 var comparedMetricType = Type{
 	Kind: Text, Choices: append([]string{model.Accuracy, model.LogLoss, model.AreaROC, model.GroupROC, model.RMSE}, rankingChoices...),
-	minEditionOf: func(text string) edition.Edition {
-		if slices.Contains(rankingChoices, text) {
-			return edition.RankingMetrics
-		}
-		return edition.First
-	},
+	movedChoices: rankingChoices,
 }
 
 // moveRankingMetric sets CompareConfig.RankingMetric.

@@ -4,7 +4,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/workflow/internal/expression"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
@@ -100,7 +99,6 @@ func (c *Checker) resolveName(t Type, n *syntax.Node, loc Location) (value any, 
 	name, isName := ParseName(text)
 	kind := t.Kind
 	if deployment, ok := DeploymentData(text); ok && (t.Table || t.Kind == Records) {
-		c.Need.Add(edition.FeedbackLabels, loc.Value())
 		if loc.isFollowed {
 			return text, true, true
 		}
@@ -109,7 +107,6 @@ func (c *Checker) resolveName(t Type, n *syntax.Node, loc Location) (value any, 
 	if !isName {
 		return nil, false, false
 	}
-	c.Need.Add(edition.Names, loc.Value())
 	if c.OnName != nil && kind == Model {
 		c.OnName(loc.Path, name)
 	}

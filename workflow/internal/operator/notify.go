@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/notify"
 )
 
@@ -40,7 +39,7 @@ func NotifySetting(doc string, events []string, eventsDoc string) Setting {
 		Setting{Name: "to", Required: true, Type: Type{Kind: Text, Pattern: notify.NamePattern, Form: notify.NameForm}, Doc: "Name of a destination that an admin has created with 'weir notify add'."},
 		Setting{Name: "events", Type: Type{Kind: List, Items: new(OneOf(events...)), AtLeast: 1, AtMost: len(events)}, Doc: eventsDoc},
 	)
-	return Setting{Name: "notify", Since: edition.Notifications, Early: true, Doc: doc, Type: Type{Kind: List, Items: &entry, AtMost: maxSubscriptions}}
+	return Setting{Name: "notify", Early: true, Doc: doc, Type: Type{Kind: List, Items: &entry, AtMost: maxSubscriptions}}
 }
 
 var deployNotifySetting = NotifySetting(

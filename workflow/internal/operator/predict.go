@@ -2,7 +2,6 @@ package operator
 
 import (
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -34,7 +33,6 @@ var _ = register(Operator{
 		"one probability column per class, such as probability_yes. A Transformers model with several labels or targets adds " +
 		"one score column for each, such as score_spam. Other outputs of an imported model, such as an embedding, " +
 		"get a column each. An interrupted step resumes where it stopped.",
-	Since:    edition.Tables,
 	Computes: true,
 	Settings: ObjectOf(
 		Setting{Name: "data", Required: true, Type: Type{Kind: File, Table: true}, Doc: tableFiles + " Columns are matched by name. The label column is optional. Files without a header row are read like the model's training files."},
@@ -42,10 +40,10 @@ var _ = register(Operator{
 		readSetting,
 		Setting{Name: "model", Required: true, Type: Type{Kind: Model}, Doc: "Model that makes the predictions."},
 		Setting{Name: "columns", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtMost: dataloader.MaxColumns}, Doc: "Input columns to copy to the output table, such as [id]. Default: all."},
-		Setting{Name: "top", Since: edition.Catalogs, Type: Type{Kind: Integer, Range: Between(1, 100)}, Doc: "For a model with a catalog: number of items to retrieve for each record. They are written to the columns prediction_1, score_1, prediction_2 and so on, best first."},
-		Setting{Name: "exclude", Since: edition.Catalogs, Type: Type{Kind: Text}, Doc: "With 'top': column that lists the items to omit for each record, separated by |."},
+		Setting{Name: "top", Type: Type{Kind: Integer, Range: Between(1, 100)}, Doc: "For a model with a catalog: number of items to retrieve for each record. They are written to the columns prediction_1, score_1, prediction_2 and so on, best first."},
+		Setting{Name: "exclude", Type: Type{Kind: Text}, Doc: "With 'top': column that lists the items to omit for each record, separated by |."},
 		toSetting("predictions.csv"),
-		zeroAsMissingSetting(edition.SparseScoring),
+		zeroAsMissingSetting,
 	),
 	Outputs: []Output{
 		{Name: "table", Kind: File, Doc: "Table with the predictions."},

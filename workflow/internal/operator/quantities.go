@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
@@ -60,7 +59,7 @@ func (c *Checker) checkDuration(t Type, n *syntax.Node, loc Location) (any, bool
 	if c.Recheck && n.Form == syntax.FormInteger {
 		return c.checkNumber(t, n, loc)
 	}
-	d, err := c.parseDuration(n.Text)
+	d, err := ParseDuration(n.Text)
 	if err != nil || (n.Form != syntax.FormString && !(n.Form == syntax.FormInteger && d == 0)) {
 		return c.reportMismatch(t, n, loc)
 	}
@@ -69,14 +68,6 @@ func (c *Checker) checkDuration(t Type, n *syntax.Node, loc Location) (any, bool
 		return nil, false
 	}
 	return d.Milliseconds(), true
-}
-
-// parseDuration calls ParseDuration, and records the edition that a duration in days requires.
-func (c *Checker) parseDuration(text string) (time.Duration, error) {
-	if strings.Contains(text, "d") {
-		c.Need.Add(edition.Rollouts, "a duration in days")
-	}
-	return ParseDuration(text)
 }
 
 // ParseDuration is like time.ParseDuration, but also accepts days of 24 hours, as in "1d12h".
@@ -170,7 +161,6 @@ func (c *Checker) replicas(t Type, n *syntax.Node, loc Location) (any, bool) {
 	if n.Form == syntax.FormInteger && r.Least > 0 {
 		return n.Value, true
 	}
-	c.Need.Add(edition.Rollouts, loc.Value())
 	if r.Least == r.Most {
 		return int64(r.Least), true
 	}
@@ -215,7 +205,6 @@ func (c *Checker) checkElastic(t Type, n *syntax.Node, loc Location) (any, bool)
 	if err == nil && !t.Range.contains(float64(r.Most)) {
 		err = errors.New(t.Range.String())
 	}
-	c.Need.Add(t.RangeSince, loc.Value())
 	if err != nil {
 		c.Report(n.At, "%s must be %v, got %s", loc.Path, err, n)
 		return nil, false

@@ -1,9 +1,7 @@
 package operator
 
-import "github.com/weir-ml/weir/internal/edition"
-
 var rankFilesSetting = Setting{
-	Name: "rank_files", Since: edition.MergedOutputs, Early: true, Type: OneOf("warn", "keep", "drop"),
+	Name: "rank_files", Early: true, Type: OneOf("warn", "keep", "drop"),
 	Doc: "What happens to the files that ranks other than 0 write to an output. By default they are all kept, and the tables that " +
 		"several ranks write to one path become the parts of one table. 'keep' stores a file whose path is taken as rank-N/PATH, also if it is a table. " +
 		"'drop' keeps only the shards of a sharded checkpoint, and 'warn' also names the files that it drops.",

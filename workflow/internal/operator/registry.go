@@ -32,7 +32,7 @@ type Operator struct {
 	OpenOutputs bool
 	// Gang lists the processes that a step needs at the same time.
 	Gang []Place
-	// Since is the edition that added the operator, or 0 for the first. Older nodes cannot run it.
+	// Since is set if the last release lacks the operator. A run that uses it needs nodes of that edition.
 	Since edition.Edition
 	// Computes is set if the outputs depend only on the settings, the data and the seed, so that they can be cached.
 	Computes bool

@@ -100,7 +100,6 @@ var _ = register(Operator{
 	Doc: "Run a training script that has its own training loop and data loading. The script runs once per replica, " +
 		"and weir.DistributedOptimizer or weir.kv() aggregates the replicas' updates on sharded parameter servers. " +
 		"After a failure, a restarted script resumes at the training step that the other replicas have reached. See docs/guides/custom-loops.md.",
-	Since: edition.Programs,
 	Settings: ObjectOf(
 		Setting{Name: "command", Required: true, Type: Type{Kind: List, Items: &Type{Kind: Text, JSON: true}, AtLeast: 1}, Doc: "Program and arguments, such as [python3, loop.py]. The command is not run in a shell."},
 		Setting{Name: "environment", Type: Type{Kind: Map, Items: &Type{Kind: Text, JSON: true}}, Doc: "Environment variables, in addition to PATH, HOME, LANG and TZ."},

@@ -11,7 +11,7 @@ import (
 type ScriptHistory struct {
 	SkipSteps  []dataloader.StepRange `json:"skip_steps,omitempty"`
 	RateScales []RateScale            `json:"rate_scales,omitempty"`
-	// Numbering is 2 if steps are counted as in edition.ScriptNumbering, and 0 or 1 if they are counted as before it.
+	// Numbering is 2 if steps are counted as in encoding.ScriptNumbering, and 0 or 1 if they are counted as before it.
 	Numbering int `json:"numbering,omitempty"`
 }
 
@@ -22,13 +22,13 @@ type RateScale struct {
 }
 
 var reproducibleSetting = Setting{
-	Name: "reproducible", Since: edition.ReproducibleCommands, Early: true, Type: Type{Kind: Boolean},
+	Name: "reproducible", Early: true, Type: Type{Kind: Boolean},
 	Doc: "Make a PyTorch script deterministic, resume it exactly after a failure, and verify the steps that it repeats. " +
 		"Such a step can be forked at any training step. It implies 'checkpoints: shared'. See docs/guides/reproducible-scripts.md.",
 }
 
 var startOverSetting = Setting{
-	Name: "start_over_within", Since: edition.AuditedScripts, Early: true, Type: Type{Kind: Duration, Range: Between(0, 30*24*3_600_000)},
+	Name: "start_over_within", Early: true, Type: Type{Kind: Duration, Range: Between(0, 30*24*3_600_000)},
 	Doc: "After a restore that has lost state, a reproducible script starts over once if the steps up to its checkpoint " +
 		"took less than this. Otherwise it fails, and keeps its checkpoint. With 0, it never starts over. Default: 10m.",
 }
@@ -43,7 +43,7 @@ var commandForkSetting = func() Setting {
 	step := Type{Kind: Integer, Range: Between(0, MaxLoopSteps)}
 	listOf := func(t Type) Type { return Type{Kind: List, Items: &t, AtMost: MaxForkItems} }
 	return Setting{
-		Name: "fork", Since: edition.ReproducibleCommands, Optional: true,
+		Name: "fork", Optional: true,
 		Doc: "The history of a forked script. 'weir run fork' writes it, so that the workflow alone reproduces the result.",
 		Type: ObjectOf(
 			Setting{Name: "skip_steps", Doc: "Training steps whose updates are left out.", Type: listOf(ObjectOf(
@@ -55,7 +55,7 @@ var commandForkSetting = func() Setting {
 				Setting{Name: "factor", Required: true, Type: Type{Kind: Number, Range: AtLeast(0)}, Doc: "Factor of the rates."},
 			))},
 			Setting{
-				Name: "numbering", Since: edition.ScriptNumbering, Type: Type{Kind: Integer, Range: Between(1, 2)},
+				Name: "numbering", Unlisted: true, Type: Type{Kind: Integer, Range: Between(1, 2)},
 				Doc: "How the parent counted its training steps: 1 as in release 1.1.0, or 2 as in later releases. Default: 1.",
 			},
 		),

@@ -1,7 +1,6 @@
 package operator
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -42,15 +41,6 @@ func (k Kind) IsArtifact() bool {
 	return k == Dataset || k == Trained || k == Exported || k == Model || k == Records
 }
 
-// editionFor returns the first edition in which a setting of type t accepts a value of kind from.
-func (t Type) editionFor(from Kind) edition.Edition {
-	first := cmp.Or(t.First, t.Kind)
-	if from == "" || from == first || first == Any || (!first.IsArtifact() && !from.IsArtifact()) {
-		return edition.First
-	}
-	return edition.Names
-}
-
 // Accepts reports whether a setting of kind k can reference a value of kind from.
 func (k Kind) Accepts(from Kind) bool {
 	switch {
@@ -81,8 +71,6 @@ func (k Kind) Accepts(from Kind) bool {
 // Type describes the valid values of a setting.
 type Type struct {
 	Kind Kind
-	// First is the kind that the first edition accepts, if it differs from Kind.
-	First Kind
 	// Choices, if not empty, are the only valid strings.
 	Choices []string
 	// Pattern is a regular expression that a string must match, and Form describes it for messages.
@@ -93,19 +81,15 @@ type Type struct {
 	Table bool
 	// Range bounds numbers and sizes.
 	Range Range
-	// ZeroSince is the edition that added 0 to Range. A step's output cannot supply that value, because the replicated
-	// state machine checks such outputs, and must check them as earlier releases do.
-	ZeroSince edition.Edition
-	// RangeSince is the edition that a range requires, for the kind Elastic.
-	RangeSince edition.Edition
+	// zeroIsLiteral keeps a step's output from supplying 0, which a recheck has always rejected.
+	zeroIsLiteral bool
 	// Items is the type of the values of a list or map. AtLeast and AtMost bound their number; an AtMost of 0 means no
 	// limit.
 	Items           *Type
 	AtLeast, AtMost int
-	// Or is a list or mapping type that a string setting also accepts, since the edition OrSince. The operator's rule
-	// must move such a value to another setting, because stored settings are checked again without Or.
-	Or      *Type
-	OrSince edition.Edition
+	// Or is a list or mapping type that a string setting also accepts. The operator's rule must move such a value to another
+	// setting, because a recheck ignores Or.
+	Or *Type
 	// All is the wildcard key of a map. If it is set, a single value is shorthand for a map with only that key.
 	All string
 	// Settings are the fields of an object.
@@ -115,9 +99,9 @@ type Type struct {
 	// Free lets an object have extension fields whose names start with "x-". They are ignored, and can hold YAML
 	// anchors.
 	Free bool
-	// minEditionOf returns the first edition that accepts a value of a string setting. It is nil if every edition accepts
-	// every value.
-	minEditionOf func(text string) edition.Edition
+	// A recheck rejects movedChoices, which the operator's rule moves to another setting. It accepts lateChoices only under
+	// Checker.LateChoices.
+	movedChoices, lateChoices []string
 }
 
 // FreePrefix starts the name of an extension field; see Type.Free.
@@ -149,8 +133,10 @@ type Setting struct {
 	Default any
 	// Optional leaves an object unset if the spec omits it. Otherwise it gets the defaults of its fields.
 	Optional bool
-	// Since is the edition that added the setting, or 0 for the first. A run that uses it needs nodes of that edition.
+	// Since is set if the last release lacks the setting. A run that uses it needs nodes of that edition.
 	Since edition.Edition
+	// Unlisted omits the setting from the messages of a recheck, whose text is final. Every new setting of an object has it.
+	Unlisted bool
 	// Early marks a setting that determines the processes of a step, and so cannot come from another step.
 	Early bool
 }

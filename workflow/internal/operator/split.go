@@ -10,7 +10,6 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/text/datetime"
 	"github.com/weir-ml/weir/internal/text/formula"
@@ -111,33 +110,33 @@ var _ = register(Operator{
 		windowSetting,
 		formatSetting,
 		Setting{Name: "label", requiredUnless: needsNoLabel, Type: labelType, Doc: "Target column to predict, or a list of them for a multi-task model (see docs/guides/multi-task.md). All other columns are numeric features, unless they are used in 'categories' or 'text'. For a directory of files, this is the name to give to the label, whose values are the subdirectories. Required unless the data trains a language model or a model with a 'catalog'."},
-		Setting{Name: "unlabeled", Since: edition.LanguageModels, Type: Type{Kind: Boolean}, Doc: "The data has no label, because it trains a PyTorch module that returns its own loss, such as a language model. See docs/guides/language-models.md. Default: true if 'label' is omitted and 'text' is set."},
-		Setting{Name: "positives", Since: edition.Catalogs, Type: Type{Kind: Boolean}, Doc: "The data has no label, because every record is a positive example, such as a click. Default: true if 'label' is omitted and a train step with a 'catalog' reads the training set."},
+		Setting{Name: "unlabeled", Type: Type{Kind: Boolean}, Doc: "The data has no label, because it trains a PyTorch module that returns its own loss, such as a language model. See docs/guides/language-models.md. Default: true if 'label' is omitted and 'text' is set."},
+		Setting{Name: "positives", Type: Type{Kind: Boolean}, Doc: "The data has no label, because every record is a positive example, such as a click. Default: true if 'label' is omitted and a train step with a 'catalog' reads the training set."},
 		Setting{Name: "predict", Type: predictType, Doc: "Type of the label: 'class' for classification, or 'number' for regression. If the label has many distinct numeric values, you must set either this setting or 'threshold'. With several labels, use a mapping such as {seconds: number}; each class must then be 0 or 1. Default: class."},
 		Setting{Name: "classes", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 2, AtMost: 10000}, Doc: "Classes of the label, in the order of the model's predicted probabilities. Matching is case-insensitive unless two classes differ only in case. A record with any other class is invalid and counts toward 'bad_records'. Default: the classes found in the data."},
 		Setting{Name: "test", Type: Type{Kind: File, Table: true}, Doc: "Separate files for the test set. If this is set, 'data' is the training set, and 'holdout' and 'holdout_rows' must be omitted."},
-		Setting{Name: "holdout", Default: 0.2, Type: Type{Kind: Number, Range: Range{High: 1, HasLow: true, HasHigh: true, BelowHigh: true}, ZeroSince: edition.IncrementalData}, Doc: "Fraction of the records to hold out as the test set. With 0, the test set is empty."},
+		Setting{Name: "holdout", Default: 0.2, Type: Type{Kind: Number, Range: Range{High: 1, HasLow: true, HasHigh: true, BelowHigh: true}, zeroIsLiteral: true}, Doc: "Fraction of the records to hold out as the test set. With 0, the test set is empty."},
 		Setting{Name: "hold_out", Alias: "holdout_rows", Default: "random", Type: OneOf("random", "last"), Doc: "Which records to hold out: 'random' takes a random sample, and 'last' takes the last records, which suits data that is sorted by time."},
-		Setting{Name: "validation", Since: edition.ValidationSet, Type: Type{Kind: Number, Range: openInterval(0, 1)}, Doc: "Fraction of the records to use as a validation set, for early stopping and model selection without using the test set. These records are taken from the training set; with 'holdout_rows: last', they are the records immediately before the test set. Default: no validation set."},
-		Setting{Name: "all", Since: edition.Refits, Type: Type{Kind: Boolean}, Doc: "Compute the output 'all', which takes another pass over the data. Default: true if the workflow references that output."},
-		Setting{Name: "stratify", Since: edition.Folds, Type: Type{Kind: Boolean}, Doc: "Give each class its exact share of the training, validation and test sets. A numeric label is stratified by its deciles. See docs/guides/splits.md."},
-		Setting{Name: "folds", Since: edition.Folds, Type: Type{Kind: Integer, Range: Between(2, dataloader.MaxFolds)}, Doc: "Number of folds for cross-validation. The records are divided into that many disjoint parts of equal size, and 'fold' selects the one that is the test set. 'holdout' and 'test' must be omitted."},
-		Setting{Name: "fold", Since: edition.Folds, Type: Type{Kind: Integer, Range: Between(1, dataloader.MaxFolds)}, Doc: "Fold that is the test set, from 1 to 'folds'. To run all folds, put the steps in a loop and set this to ${each.fold}."},
-		Setting{Name: "weight", Since: edition.ColumnRoles, Type: Type{Kind: Text}, Doc: "Weight of each record in training and in metrics: a column, which is then not a numeric feature, or a formula such as 'click == 1 ? 5 : 1'. A record with a missing, negative or infinite weight is invalid. Prediction requests need no weight. Default: 1."},
-		Setting{Name: "group", Since: edition.ColumnRoles, Type: Type{Kind: Text}, Doc: "Column that identifies related records, such as a patient or a search request. It is not a feature unless it is also in 'categories'. The ranking loss and group metrics compare records within a group. A record without a group is invalid."},
-		Setting{Name: "group_split", Since: edition.ColumnRoles, Type: OneOf("together", "within", "none"), Doc: "How groups are split. 'together' puts all records of a group in the same set. 'within' holds out the same fraction of every group. 'none' splits the records regardless of their groups. Default: together."},
-		Setting{Name: "downsample", Since: edition.Downsampling, Type: Type{Kind: Map, Items: &Type{Kind: Number, Range: Between(0.000001, 1)}}, Doc: "Share of the records of each listed class to train on, such as {\"0\": 0.1}. Their weights are divided by the share, so predicted probabilities need no correction. The validation and test sets stay complete. With several labels, the classes are those of the first."},
+		Setting{Name: "validation", Type: Type{Kind: Number, Range: openInterval(0, 1)}, Doc: "Fraction of the records to use as a validation set, for early stopping and model selection without using the test set. These records are taken from the training set; with 'holdout_rows: last', they are the records immediately before the test set. Default: no validation set."},
+		Setting{Name: "all", Type: Type{Kind: Boolean}, Doc: "Compute the output 'all', which takes another pass over the data. Default: true if the workflow references that output."},
+		Setting{Name: "stratify", Type: Type{Kind: Boolean}, Doc: "Give each class its exact share of the training, validation and test sets. A numeric label is stratified by its deciles. See docs/guides/splits.md."},
+		Setting{Name: "folds", Type: Type{Kind: Integer, Range: Between(2, dataloader.MaxFolds)}, Doc: "Number of folds for cross-validation. The records are divided into that many disjoint parts of equal size, and 'fold' selects the one that is the test set. 'holdout' and 'test' must be omitted."},
+		Setting{Name: "fold", Type: Type{Kind: Integer, Range: Between(1, dataloader.MaxFolds)}, Doc: "Fold that is the test set, from 1 to 'folds'. To run all folds, put the steps in a loop and set this to ${each.fold}."},
+		Setting{Name: "weight", Type: Type{Kind: Text}, Doc: "Weight of each record in training and in metrics: a column, which is then not a numeric feature, or a formula such as 'click == 1 ? 5 : 1'. A record with a missing, negative or infinite weight is invalid. Prediction requests need no weight. Default: 1."},
+		Setting{Name: "group", Type: Type{Kind: Text}, Doc: "Column that identifies related records, such as a patient or a search request. It is not a feature unless it is also in 'categories'. The ranking loss and group metrics compare records within a group. A record without a group is invalid."},
+		Setting{Name: "group_split", Type: OneOf("together", "within", "none"), Doc: "How groups are split. 'together' puts all records of a group in the same set. 'within' holds out the same fraction of every group. 'none' splits the records regardless of their groups. Default: together."},
+		Setting{Name: "downsample", Type: Type{Kind: Map, Items: &Type{Kind: Number, Range: Between(0.000001, 1)}}, Doc: "Share of the records of each listed class to train on, such as {\"0\": 0.1}. Their weights are divided by the share, so predicted probabilities need no correction. The validation and test sets stay complete. With several labels, the classes are those of the first."},
 		Setting{Name: "threshold", Type: Type{Kind: Number}, Doc: "Convert a numeric label into two classes: below the threshold, and at or above it."},
 		Setting{Name: "ignore", Type: Type{Kind: List, Items: &Type{Kind: Text}}, Doc: "Columns to exclude from the features."},
-		Setting{Name: "categories", Type: Type{Kind: List, Items: &categoryType, AtMost: 1000}, Doc: "Categorical features. Each is a column such as city, a function of a column, or a feature cross such as city * hour(date). Time functions are minute, hour, day, weekday, month, year and dayofyear. elapsed(date) adds the time itself as a numeric feature. Numbers can be binned with bin(distance, 100), bucket(age, 18, 25, 35) or log(amount). vocabulary(city, Rome, Oslo) and hash(user, 262144) limit the number of values, exact(version) keeps spellings such as 7 and 7.0 distinct, each(genres) reads a list, and words(message) splits text into words. sum(each(genres)) and mean(each(history), ratings) change how a list is pooled, and each(history) as item shares the embedding rows of another category. See docs/reference/expressions.md."},
-		Setting{Name: "text", Since: edition.RawRecords, Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 1, AtMost: 100}, Doc: "Columns to keep as raw text, for a PyTorch module that tokenizes them in its 'prepare' method. Lists and objects are passed as such. See docs/guides/text-and-images.md."},
+		Setting{Name: "categories", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtMost: 1000}, Doc: "Categorical features. Each is a column such as city, a function of a column, or a feature cross such as city * hour(date). Time functions are minute, hour, day, weekday, month, year and dayofyear. elapsed(date) adds the time itself as a numeric feature. Numbers can be binned with bin(distance, 100), bucket(age, 18, 25, 35) or log(amount). vocabulary(city, Rome, Oslo) and hash(user, 262144) limit the number of values, exact(version) keeps spellings such as 7 and 7.0 distinct, each(genres) reads a list, and words(message) splits text into words. sum(each(genres)) and mean(each(history), ratings) change how a list is pooled, and each(history) as item shares the embedding rows of another category. See docs/reference/expressions.md."},
+		Setting{Name: "text", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 1, AtMost: 100}, Doc: "Columns to keep as raw text, for a PyTorch module that tokenizes them in its 'prepare' method. Lists and objects are passed as such. See docs/guides/text-and-images.md."},
 		Setting{Name: "zone", Type: Type{Kind: Text}, Doc: "Time zone for the time functions, such as Europe/Berlin. Timestamps with an offset or Z, Unix times in seconds, and UTC-adjusted Parquet timestamps are converted to this zone. Timestamps without an offset are not converted. Predictions use the same zone. Default: UTC."},
-		Setting{Name: "missing", Type: Type{Kind: Map, Items: &imputationType, All: dataloader.AllColumns}, Doc: "Imputation of missing numeric values: 'mean' (the column's mean in the training set), a constant such as 0, 'keep', which only trees support, or 'fail', which rejects the record. Trees see every value that is not rejected as missing, without imputation. Specify one value for all columns, or a mapping such as {age: mean, income: 0}, in which \"*\" matches the remaining columns. Predictions use the same imputation. A missing categorical value needs no setting: it is treated as a category of its own. Default: fail, or keep if the split trains only trees."},
+		Setting{Name: "missing", Type: Type{Kind: Map, Items: &Type{Kind: Text}, All: dataloader.AllColumns}, Doc: "Imputation of missing numeric values: 'mean' (the column's mean in the training set), a constant such as 0, 'keep', which only trees support, or 'fail', which rejects the record. Trees see every value that is not rejected as missing, without imputation. Specify one value for all columns, or a mapping such as {age: mean, income: 0}, in which \"*\" matches the remaining columns. Predictions use the same imputation. A missing categorical value needs no setting: it is treated as a category of its own. Default: fail, or keep if the split trains only trees."},
 		Setting{Name: "missing_values", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtMost: 100}, Doc: "Strings to read as missing values in every column, such as [NA, -999]. The empty string is always missing. The default includes NA, N/A, n/a, #N/A, <NA>, NaN, nan, null and NULL. In columns that otherwise contain only numbers or times, it also includes 'None', '?', '-' and '.'."},
 		Setting{Name: "missing_indicator", Type: Type{Kind: Boolean}, Doc: "Add an indicator feature (1 if the value is missing, otherwise 0) for each column that has missing values in the training set and is imputed according to the 'missing' setting."},
 		Setting{Name: "bad_records", Default: 0, Type: Type{Kind: Integer, Range: Between(0, 1<<31)}, Doc: "Maximum number of unreadable records to skip, such as malformed lines and records with missing or non-numeric values. If there are more, the step fails and reports the first ones."},
 		Setting{Name: "normalize", Default: "standard", Type: normalizeType, Doc: "Feature scaling. 'standard' scales each feature, and a numeric label, to mean 0 and standard deviation 1 over the training set. 'together' uses one mean and standard deviation for all features, which suits homogeneous values such as pixels. 'robust' clips outliers in the features, both in training and at prediction time, and then scales like 'standard'; it never clips the label. Predictions are in the original units of the label."},
-		Setting{Name: "workers", Since: edition.DecodedBlocks, Early: true, Type: Type{Kind: Integer, Range: Between(1, 1024)}, Doc: "Number of worker processes that decode large files side by side, each its share of the files. A worker uses as many threads as resources.cpu, and at least two. It affects speed, not the result. Default: 1."},
+		Setting{Name: "workers", Early: true, Type: Type{Kind: Integer, Range: Between(1, 1024)}, Doc: "Number of worker processes that decode large files side by side, each its share of the files. A worker uses as many threads as resources.cpu, and at least two. It affects speed, not the result. Default: 1."},
 	),
 	Outputs: []Output{
 		{Name: "train", Kind: Dataset, Doc: "Training set."},
@@ -205,7 +204,7 @@ func splitRule(config map[string]any, with *syntax.Node) (setting, problem strin
 	}
 	if config["test"] == nil {
 		if holdout := config["holdout"]; holdout == int64(0) || holdout == uint64(0) || holdout == 0.0 {
-			delete(config, "holdout") // See Type.ZeroSince.
+			delete(config, "holdout") // See Type.zeroIsLiteral.
 		}
 		return validationRule(config)
 	}
@@ -294,32 +293,7 @@ func missingRule(config map[string]any) (setting, problem string) {
 }
 
 // normalizeType is the type of the setting "normalize".
-var normalizeType = Type{Kind: Text, Choices: []string{"standard", "together", "none", "robust"}, minEditionOf: func(text string) edition.Edition {
-	if text == "robust" {
-		return edition.RobustScaling
-	}
-	return edition.First
-}}
-
-// categoryType is the type of the entries of the setting "categories".
-var categoryType = Type{Kind: Text, minEditionOf: func(text string) edition.Edition {
-	c, err := model.ParseCategory(text)
-	if err == nil && c.IsElapsed() {
-		return edition.ElapsedTime
-	}
-	if err == nil && (c.Shares != "" || c.Sums || c.IsWeighted() || strings.HasPrefix(strings.TrimSpace(text), "mean(")) {
-		return edition.ListPooling
-	}
-	return edition.First
-}}
-
-// imputationType is the type of the values of the setting "missing".
-var imputationType = Type{Kind: Text, minEditionOf: func(text string) edition.Edition {
-	if text == "keep" {
-		return edition.KeptMissing
-	}
-	return edition.First
-}}
+var normalizeType = Type{Kind: Text, Choices: []string{"standard", "together", "none", "robust"}, movedChoices: []string{"robust"}}
 
 // checkSplitColumns reports unknown columns in the settings of a split step.
 func checkSplitColumns(p *syntax.Reporter, config string, with *syntax.Node, columns func(file string) []string) {
@@ -365,7 +339,7 @@ func checkSplitColumns(p *syntax.Reporter, config string, with *syntax.Node, col
 		}
 	}
 	if found, _ := expression.References(settings.Weight); with.Get("weight") != nil && len(found) == 0 && !slices.Contains(known, settings.Weight) {
-		if f, err := formula.ParseNumberIn(edition.ColumnRoles, settings.Weight); err != nil {
+		if f, err := formula.ParseNumber(settings.Weight); err != nil {
 			p.Report(with.Get("weight").At, "weight: %q is neither a column nor a valid formula: %v", settings.Weight, err)
 		} else {
 			for _, column := range f.Columns() {

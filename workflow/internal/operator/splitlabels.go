@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
@@ -13,11 +12,11 @@ import (
 // The types of the settings "label" and "predict" of split.
 var (
 	labelType = Type{
-		Kind: Text, OrSince: edition.SeveralLabels,
-		Or: &Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 1, AtMost: model.MaxTasks},
+		Kind: Text,
+		Or:   &Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 1, AtMost: model.MaxTasks},
 	}
 	predictType = Type{
-		Kind: Text, Choices: []string{"class", "number"}, OrSince: edition.SeveralLabels,
+		Kind: Text, Choices: []string{"class", "number"},
 		Or: &Type{Kind: Map, Items: new(OneOf("class", "number"))},
 	}
 )

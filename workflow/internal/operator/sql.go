@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/workflow/internal/expression"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
@@ -78,13 +77,12 @@ var _ = register(Operator{
 	Traits: Traits{ReadsTables: true, WritesTable: true, Queries: true, Spills: true},
 	Doc: "Create a table by running a SQL query over other tables, on DuckDB or an embedded SQLite. " +
 		"The query can use window functions and any kind of join, and can read nothing but its inputs. See docs/guides/sql.md.",
-	Since:    edition.Third,
 	Computes: true,
 	Settings: withHints(map[string]string{
 		"data":   "; name each table under 'tables', such as tables: {orders: \"${inputs.orders}\"}",
 		"params": "; write 'parameters'",
 	},
-		Setting{Name: "engine", Since: edition.QueryEngines, Early: true, Type: OneOf(EngineDuckDB, "sqlite"), Doc: "Database that runs the query. 'duckdb' has an analytical dialect and is much faster, but needs Python on the submitting machine and the nodes. Default: sqlite."},
+		Setting{Name: "engine", Early: true, Type: OneOf(EngineDuckDB, "sqlite"), Doc: "Database that runs the query. 'duckdb' has an analytical dialect and is much faster, but needs Python on the submitting machine and the nodes. Default: sqlite."},
 		Setting{Name: "tables", Type: Type{Kind: Map, Items: &Type{Kind: File, Table: true}, AtMost: 64}, Doc: "Input tables, by the names that the query uses, such as {orders: \"${inputs.orders}\"}. Each is a file, directory, glob or set of a split step, in any format that the split operator reads."},
 		Setting{Name: "query", Type: Type{Kind: Text}, Doc: "A single SELECT statement in the dialect of the engine. Set either this or 'file'."},
 		Setting{Name: "file", Type: Type{Kind: File}, Doc: "File that contains the query, such as ${inputs.query}."},

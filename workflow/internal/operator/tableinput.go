@@ -67,7 +67,7 @@ func checkTableColumns(p *syntax.Reporter, config string, with *syntax.Node, col
 		}
 	}
 	read := func(n *syntax.Node, text string) {
-		f, err := formula.Parse(edition.Newest, expression.Unescape(text))
+		f, err := formula.Parse(expression.Unescape(text))
 		if found, _ := expression.References(text); err != nil || len(found) > 0 {
 			return
 		}
@@ -154,16 +154,16 @@ func toRule(config map[string]any, _ *syntax.Node) (setting, problem string) {
 
 // readSetting describes a dataloader.ReadOptions.
 var readSetting = Setting{
-	Name: "read", Since: edition.SniffedFiles, Optional: true,
+	Name: "read", Optional: true,
 	Doc: "Format of the files, and parsing options for CSV and .xlsx files. " +
 		"Options that are not set are inferred from the start of each file, and the step reports what it inferred.",
 	Type: ObjectOf(
-		Setting{Name: "format", Since: edition.StatedFormats, Type: OneOf(dataloader.Formats()...), Doc: "Format of the files, whatever their names, such as tsv for a file named day_0. Compression is detected. Default: the format that each name indicates."},
+		Setting{Name: "format", Unlisted: true, Type: OneOf(dataloader.Formats()...), Doc: "Format of the files, whatever their names, such as tsv for a file named day_0. Compression is detected. Default: the format that each name indicates."},
 		Setting{Name: "decimal", Type: OneOf(".", ","), Doc: `Decimal mark. "," reads 1.234,5 and "." reads 1,234.5 as 1234.5. Columns of text are not changed.`},
 		Setting{Name: "thousands", Type: OneOf(".", ","), Doc: "Thousands separator. Setting it to a period makes the comma the decimal mark, and vice versa. Spaces and apostrophes are always accepted."},
 		Setting{Name: "separator", Type: Type{Kind: Text, Pattern: dataloader.SeparatorPattern, Form: dataloader.SeparatorForm}, Doc: `Text between the fields of a CSV file, such as ";", "::" or "\x01". tab is a tab, and space is any number of spaces.`},
-		Setting{Name: "quote", Since: edition.AnySeparator, Type: OneOf(dataloader.Quotes()...), Doc: "none reads quotes as ordinary characters. double accepts quoted fields even if their lines look like records."},
-		Setting{Name: "duplicate_files", Since: edition.DistinctFiles, Type: OneOf(dataloader.DuplicatePolicies()...), Doc: "keep reads every file, even one with the same content and partition values as another. Default: skip."},
+		Setting{Name: "quote", Unlisted: true, Since: edition.AnySeparator, Type: OneOf(dataloader.Quotes()...), Doc: "none reads quotes as ordinary characters. double accepts quoted fields even if their lines look like records."},
+		Setting{Name: "duplicate_files", Unlisted: true, Since: edition.DistinctFiles, Type: OneOf(dataloader.DuplicatePolicies()...), Doc: "keep reads every file, even one with the same content and partition values as another. Default: skip."},
 		Setting{Name: "skip_rows", Type: Type{Kind: Integer, Range: Between(0, 1<<20)}, Doc: "Number of lines above the header, including empty ones."},
 		Setting{Name: "sheet", Type: Type{Kind: Text}, Doc: "Sheet of an .xlsx file. The default is the first visible one with content."},
 	),
@@ -172,23 +172,14 @@ var readSetting = Setting{
 // scoredHeaderSetting and scoredReadSetting belong to the operators that score a model on a dataset or a table.
 var (
 	scoredHeaderSetting = Setting{
-		Name: "header", Since: edition.StatedFormats, Type: headerSetting.Type,
+		Name: "header", Type: headerSetting.Type,
 		Doc: "Column names, if the data is a table of CSV files without a header row. Default: those of the model's training files.",
 	}
 	scoredReadSetting = Setting{
-		Name: "read", Since: edition.StatedFormats, Optional: true, Type: readSetting.Type,
+		Name: "read", Optional: true, Type: readSetting.Type,
 		Doc: "Format and parsing options, if the data is a table. Options that are not set are inferred, or taken from the model's training files.",
 	}
 )
-
-// formulaType is the type of a setting that holds a formula.
-var formulaType = Type{Kind: Text, minEditionOf: func(text string) edition.Edition {
-	f, err := formula.Parse(edition.Newest, text)
-	if err != nil {
-		return edition.First // formulaRule reports it.
-	}
-	return f.Since()
-}}
 
 // formulaRule validates a list of formulas, except those that come from another step. Their results must be of the
 // given kind, unless it is 0.
@@ -207,7 +198,7 @@ func formulaRule(setting string, value any, kind formula.Kind) (string, string) 
 }
 
 func formulaProblem(text string, kind formula.Kind) string {
-	switch f, err := formula.Parse(edition.Newest, text); {
+	switch f, err := formula.Parse(text); {
 	case err != nil:
 		return fmt.Sprintf("%s: %v", syntax.Shorten(text), err)
 	case kind != 0 && f.Kind() != kind:

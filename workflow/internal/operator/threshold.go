@@ -2,7 +2,6 @@ package operator
 
 import (
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
@@ -29,7 +28,6 @@ var _ = register(Operator{
 	Traits:   Traits{ReadsTables: true, Predicts: true},
 	Summary:  []string{"threshold {threshold}", "for {positive}", "precision {precision}", "recall {recall}"},
 	Doc:      "Choose the probability from which a binary classifier predicts its positive class. By default, the threshold maximizes F1.",
-	Since:    edition.Reports,
 	Computes: true,
 	Settings: ObjectOf(
 		Setting{Name: "data", Required: true, Type: Type{Kind: Records}, Doc: "Data to choose the threshold on: the validation set of a split step, or a table. Keep the test set for the evaluation."},
@@ -40,7 +38,7 @@ var _ = register(Operator{
 		Setting{Name: "positive", Type: Type{Kind: Text}, Doc: "Class to detect. Default: the class of the threshold that the model already has, or else the one chosen in training, such as 1, yes or the clearly rarer class."},
 		scoredHeaderSetting,
 		scoredReadSetting,
-		zeroAsMissingSetting(edition.SparseScoring),
+		zeroAsMissingSetting,
 	),
 	Outputs: []Output{
 		{Name: "model", Kind: Trained, Doc: "The model with the threshold, which evaluate, compare, predict, export and serving apply."},

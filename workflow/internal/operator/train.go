@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 
@@ -18,13 +17,13 @@ var _ = register(Operator{
 		"the result depends only on the settings, the data and the seed, and is unaffected by failures or by the number of workers and servers.",
 	Settings: ObjectOf(
 		Setting{Name: "data", Required: true, Type: Type{Kind: Dataset}, Doc: "Training set."},
-		Setting{Name: "validation", Since: edition.ValidationSet, Type: Type{Kind: Dataset}, Doc: "Validation set on which the model is scored during training. The output is then the model with the best score instead of the last one. Requires mode 'sync' or 'local'."},
-		Setting{Name: "validate_every", Since: edition.ValidationSet, Type: Type{Kind: Integer, Range: Between(1, 1<<31)}, Doc: "Training steps between validations. Each validation also writes a checkpoint. Default: an interval that yields 20 validations, or fewer if they would read more than a quarter as many records as training does."},
-		Setting{Name: "patience", Since: edition.ValidationSet, Type: Type{Kind: Integer, Range: Between(1, 1<<31)}, Doc: "Early stopping: stop after this many consecutive validations without an improvement on the best score. For trees it counts rounds. Default: 50 for trees, otherwise no early stopping."},
-		Setting{Name: "score", Since: edition.ValidationSet, Type: OneOf(slices.Concat(labelScores, rankScores)...), Doc: "Validation metric that selects the best model; see the outputs of the evaluate operator. Default: log_loss for classification, rmse for regression, auc for ranking, ndcg@10 with a catalog. A language model is always scored by its loss."},
-		Setting{Name: "from", Since: edition.WarmStart, Type: Type{Kind: Model}, Doc: "Warm start: an earlier model to continue training from, such as clicks@champion. Write 'clicks@champion or none' to train from scratch if that model does not exist yet. Only the new data is needed, because the model keeps its parameters and its preprocessing. Columns, categorical values and classes can be added or removed, but the settings under 'model' must stay the same. A PyTorch module cannot gain classes or lose columns."},
-		Setting{Name: "optimizer_state", Since: edition.WarmStart, Type: Type{Kind: Boolean}, Doc: "For a warm start ('from'): also restore the optimizer's per-parameter state, update count and learning rate schedule. Requires mode 'sync'. Default: true if the optimizer is the same, because a fresh optimizer takes large initial steps that undo much of what the model has learned."},
-		Setting{Name: "again", Since: edition.WarmStart, Type: Type{Kind: Boolean}, Doc: "For a warm start ('from'): also train on records that the earlier model has learned. By default they are skipped so that they do not count twice, also in other files, and a job without new records is rejected."},
+		Setting{Name: "validation", Type: Type{Kind: Dataset}, Doc: "Validation set on which the model is scored during training. The output is then the model with the best score instead of the last one. Requires mode 'sync' or 'local'."},
+		Setting{Name: "validate_every", Type: Type{Kind: Integer, Range: Between(1, 1<<31)}, Doc: "Training steps between validations. Each validation also writes a checkpoint. Default: an interval that yields 20 validations, or fewer if they would read more than a quarter as many records as training does."},
+		Setting{Name: "patience", Type: Type{Kind: Integer, Range: Between(1, 1<<31)}, Doc: "Early stopping: stop after this many consecutive validations without an improvement on the best score. For trees it counts rounds. Default: 50 for trees, otherwise no early stopping."},
+		Setting{Name: "score", Type: OneOf(slices.Concat(labelScores, rankScores)...), Doc: "Validation metric that selects the best model; see the outputs of the evaluate operator. Default: log_loss for classification, rmse for regression, auc for ranking, ndcg@10 with a catalog. A language model is always scored by its loss."},
+		Setting{Name: "from", Type: Type{Kind: Model}, Doc: "Warm start: an earlier model to continue training from, such as clicks@champion. Write 'clicks@champion or none' to train from scratch if that model does not exist yet. Only the new data is needed, because the model keeps its parameters and its preprocessing. Columns, categorical values and classes can be added or removed, but the settings under 'model' must stay the same. A PyTorch module cannot gain classes or lose columns."},
+		Setting{Name: "optimizer_state", Type: Type{Kind: Boolean}, Doc: "For a warm start ('from'): also restore the optimizer's per-parameter state, update count and learning rate schedule. Requires mode 'sync'. Default: true if the optimizer is the same, because a fresh optimizer takes large initial steps that undo much of what the model has learned."},
+		Setting{Name: "again", Type: Type{Kind: Boolean}, Doc: "For a warm start ('from'): also train on records that the earlier model has learned. By default they are skipped so that they do not count twice, also in other files, and a job without new records is rejected."},
 		changedDataSetting,
 		refitSetting,
 		Setting{Name: "model", Type: modelType, Doc: "Model architecture. Without 'layers', the model is linear: softmax, logistic or linear regression, depending on the label."},
@@ -33,7 +32,7 @@ var _ = register(Operator{
 		trainEnvironmentSetting,
 		instructionSetSetting,
 		Setting{Name: "optimizer", requiredUnless: hasTrees, Type: optimizerType, Doc: "Optimizer and its hyperparameters. Required unless the model has 'trees'."},
-		Setting{Name: "no_decay", Since: edition.LanguageModels, Type: Type{Kind: List, Items: &Type{Kind: Text}, AtMost: 100}, Doc: "For a PyTorch module: parameters whose names contain one of these strings, such as [bias, norm], are exempt from the optimizer's 'weight_decay' and 'l2'. Each string must match a trained parameter."},
+		Setting{Name: "no_decay", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtMost: 100}, Doc: "For a PyTorch module: parameters whose names contain one of these strings, such as [bias, norm], are exempt from the optimizer's 'weight_decay' and 'l2'. Each string must match a trained parameter."},
 		Setting{Name: "table", Type: tableType, Doc: "Embedding table for categorical features."},
 		embeddingsSetting,
 		gangSetting("replicas"),
@@ -43,7 +42,7 @@ var _ = register(Operator{
 		gangSetting("copies"),
 		gangSetting("rebalance"),
 		Setting{Name: "batch", Default: 32, Type: Type{Kind: Integer, Range: Between(1, 1<<20)}, Doc: "Batch size per replica: the number of records that one replica processes in one training step."},
-		Setting{Name: "accumulate", Since: edition.LanguageModels, Type: Type{Kind: Integer, Range: Between(1, 1<<10)}, Doc: "Gradient accumulation for a PyTorch module: number of micro-batches of 'batch' records that a replica computes in one training step. A step then covers batch × accumulate × replicas records, and needs the memory of one micro-batch. Default: 1."},
+		Setting{Name: "accumulate", Type: Type{Kind: Integer, Range: Between(1, 1<<10)}, Doc: "Gradient accumulation for a PyTorch module: number of micro-batches of 'batch' records that a replica computes in one training step. A step then covers batch × accumulate × replicas records, and needs the memory of one micro-batch. Default: 1."},
 		Setting{Name: "epochs", Default: 10, Type: Type{Kind: Integer, Range: Between(1, 1<<20)}, Doc: "Number of passes over the training set."},
 		stopAfterSetting,
 		Setting{Name: "order", Default: "shuffled", Type: OneOf("shuffled", "file"), Doc: "Order of the records in an epoch: reshuffled for every epoch, or file order."},
@@ -146,8 +145,8 @@ func setModeDefaults(config map[string]any) {
 }
 
 // UnusedGPUs is the warning for a train step that reserves GPUs and cannot use them.
-const UnusedGPUs = "resources.gpus: built-in layers and runs before edition 3 use only CPUs, so the GPUs are reserved but unused; " +
-	"remove 'gpus', or train a PyTorch module in a new run (docs/guides/pytorch.md)"
+const UnusedGPUs = "resources.gpus: built-in layers use only CPUs, so the GPUs are reserved but unused; " +
+	"remove 'gpus', or train a PyTorch module (docs/guides/pytorch.md)"
 
 // warnOfGPUs warns if a train step reserves GPUs for built-in layers.
 func warnOfGPUs(step syntax.Field, p *syntax.Reporter) {

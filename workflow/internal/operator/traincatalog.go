@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
@@ -13,7 +12,7 @@ import (
 const maxCandidates = 1 << 26
 
 var catalogSetting = Setting{
-	Name: "catalog", Since: edition.Catalogs, Optional: true,
+	Name: "catalog", Optional: true,
 	Doc: "Train a retrieval model, which finds the best items of a catalog for a query. " +
 		"The data has no label: each record is a query and the item that it chose. See docs/guides/retrieval.md.",
 	Type: ObjectOf(
@@ -26,7 +25,7 @@ var catalogSetting = Setting{
 }
 
 var negativesSetting = Setting{
-	Name: "negatives", Since: edition.Catalogs, Optional: true,
+	Name: "negatives", Optional: true,
 	Doc: "For 'catalog': the items with which the chosen item of a record is compared.",
 	Type: ObjectOf(
 		Setting{Name: "samples", Type: Type{Kind: Integer, Range: Between(1, 4096)}, Doc: fmt.Sprintf("Number of items to sample for each record. Default: %d.", training.DefaultSamples)},

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/training/settings"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training"
@@ -228,7 +227,7 @@ func (c *TrainConfig) VersionsOf(fraction uint32) uint64 {
 // RecordsEveryStep reports whether the job records the exact loss and the gradient norm of every training step.
 func (c *TrainConfig) RecordsEveryStep() bool {
 	isSync := c.Mode != ModeLocal && c.Mode != ModeSSP && c.Mode != ModeAsync
-	return isSync && c.Data.Stream == nil && c.Model.Trees == nil && c.Data.Schema.Edition.Has(edition.EveryStep)
+	return isSync && c.Data.Stream == nil && c.Model.Trees == nil
 }
 
 // PointEvery returns the number of versions between recorded learning rates and, unless the job records every step, loss

@@ -3,12 +3,10 @@ package operator
 import (
 	"maps"
 	"slices"
-
-	"github.com/weir-ml/weir/internal/edition"
 )
 
 var embeddingsSetting = Setting{
-	Name: "embeddings", Since: edition.SeparateTables, Optional: true,
+	Name: "embeddings", Optional: true,
 	Doc: "For a custom model: settings of single embeddings, by their names in the module. " +
 		"The name of a submodule applies to all embeddings in it. See docs/guides/embeddings.md.",
 	Type: Type{Kind: Map, AtMost: 1024, Items: new(ObjectOf(

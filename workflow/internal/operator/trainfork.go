@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/training/settings"
 	"github.com/weir-ml/weir/training/optim"
 )
@@ -56,25 +55,25 @@ var forkSetting = func() Setting {
 		Setting{Name: "after", Type: Type{Kind: Integer, Range: Between(0, MaxLoopSteps)}, Doc: "Last training step that may use it, numbered as in skip_steps. Default: 0."},
 	))}
 	return Setting{
-		Name: "fork", Since: edition.Forks, Optional: true,
+		Name: "fork", Optional: true,
 		Doc: "The history of a forked job. 'weir run fork' writes it, so that the workflow alone reproduces the result.",
 		Type: ObjectOf(
 			Setting{Name: "earlier", Doc: "The settings of the steps before each fork, in ascending order.", Type: listOf(ObjectOf(
 				Setting{Name: "until", Required: true, Type: step, Doc: "Last training step with these settings."},
 				Setting{Name: "rate", Type: Type{Kind: Number, Range: greaterThan(0)}, Doc: "Learning rate."},
 				Setting{Name: "schedule", Optional: true, Type: scheduleType, Doc: "Learning rate schedule. Default: the job's own."},
-				Setting{Name: "table_rate", Since: edition.ForkedTableRate, Type: Type{Kind: Number, Range: greaterThan(0)}, Doc: "Learning rate of table.optimizer. Default: the job's own."},
+				Setting{Name: "table_rate", Unlisted: true, Type: Type{Kind: Number, Range: greaterThan(0)}, Doc: "Learning rate of table.optimizer. Default: the job's own."},
 				gangSetting("clip_norm"), gangSetting("non_finite"),
 			))},
 			skipSteps, skipRecords,
 			Setting{
-				Name: "original", Since: edition.RefitSkips, Optional: true, Type: ObjectOf(skipSteps, skipRecords),
+				Name: "original", Unlisted: true, Optional: true, Type: ObjectOf(skipSteps, skipRecords),
 				Doc: "In a refit, what the step that it repeats has skipped. Weir fills it in, and the refit never uses those records.",
 			},
 			Setting{Name: "scored", Type: listOf(step), Doc: "Training steps to validate besides the regular ones."},
 			Setting{Name: "inspect", Type: step, Doc: "Training step to examine, as 'weir run records' does. The job ends before it, and its only output is 'inspection'."},
 			Setting{
-				Name: "debug", Since: edition.DebugForks, Optional: true, Type: Type{Kind: Boolean},
+				Name: "debug", Unlisted: true, Optional: true, Type: Type{Kind: Boolean},
 				Doc: "With 'inspect', store the weights and batches of that step for 'weir run debug --at', instead of examining it.",
 			},
 		),
@@ -82,7 +81,7 @@ var forkSetting = func() Setting {
 }()
 
 var stopAfterSetting = Setting{
-	Name: "stop_after", Since: edition.Forks, Type: Type{Kind: Integer, Range: Between(1, MaxLoopSteps)},
+	Name: "stop_after", Type: Type{Kind: Integer, Range: Between(1, MaxLoopSteps)},
 	Doc: "End the job after this training step, if its epochs last longer. The learning rate schedule stays the same. Requires mode 'sync'.",
 }
 
@@ -93,11 +92,6 @@ func (c *TrainConfig) WhyNoFork() string {
 	}
 	return ""
 }
-
-// CheckInspection returns nil.
-//
-// Deprecated: The steps of every job that can be forked can also be examined. Use WhyNoFork.
-func (c *TrainConfig) CheckInspection() error { return nil }
 
 // applyFork validates c.Fork, and gives the optimizers their earlier rates.
 func (c *TrainConfig) applyFork() error {

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/model/boost"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
@@ -17,26 +16,21 @@ var modelType = ObjectOf(
 	Setting{Name: "factors", Type: Type{Kind: Integer, Range: Between(0, 1024)}, Doc: "Embedding dimension of each categorical value, in addition to its linear weight. The embeddings are inputs to the layers and to the pairwise interactions. With a catalog, it is the size of the query and item vectors."},
 	Setting{Name: "pairs", Type: Type{Kind: Boolean}, Doc: "Add pairwise interactions between the embeddings of the categorical features, as in a factorization machine or DeepFM. With false, the model is Wide & Deep. Default: true for binary classification and regression."},
 	Setting{Name: "loss", Type: lossType, Doc: lossDoc()},
-	Setting{Name: "label_weights", Since: edition.SeveralLabels, Type: Type{Kind: Map, Items: &Type{Kind: Number, Range: Between(0, 1e6)}}, Doc: "With several labels: factor of each label's loss, such as {buy: 5}. Default: 1."},
-	Setting{Name: "trees", Since: edition.Trees, Optional: true, Type: treesType, Doc: "Gradient-boosted trees to use instead of 'layers'; write {} for the defaults. They take no 'optimizer', 'batch' or 'epochs'. See docs/guides/trees.md."},
-	Setting{Name: "monotone", Since: edition.TreeConstraints, Type: Type{Kind: Map, Items: new(OneOf("increasing", "decreasing"))}, Doc: "For trees: monotone constraints by numeric column, such as {debt: increasing}. They apply to the predicted number, or to the probability of the second of two classes."},
-	Setting{Name: "offset", Since: edition.TreeConstraints, Type: Type{Kind: Text}, Doc: "For trees with the poisson or tweedie loss: a numeric column, or log(COLUMN), that is added to the logarithm of the prediction. With log(exposure), the prediction is proportional to the column exposure."},
-	Setting{Name: "class", Since: edition.Programs, Type: Type{Kind: Text, Pattern: `^[A-Za-z_]\w*([./][A-Za-z_]\w*)*:[A-Za-z_]\w*$`, Form: "a Python file and a class of it, such as net:Net for the class Net of net.py"}, Doc: "PyTorch module to use instead of 'layers'. For example, net:Net is the class Net in net.py, next to the workflow file. See docs/guides/pytorch.md."},
-	Setting{Name: "command", Since: edition.Programs, Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 1}, Doc: "Program and arguments of a model plugin to use instead of 'layers'. See docs/reference/plugins.md for the protocol."},
-	Setting{Name: "arguments", Since: edition.Programs, Type: Type{Kind: Map, Items: &Type{Kind: JSON}}, Doc: "Arguments for the class's constructor or for the program, such as {hidden: 128}. If the constructor has parameters named 'inputs' and 'outputs', they are filled in automatically."},
-	Setting{Name: "code", Since: edition.Programs, Type: Type{Kind: Text}, Doc: "Directory that contains the code for 'class' or 'command', relative to the workflow file. It works like the 'code' setting of the command operator. Default: the workflow's directory."},
+	Setting{Name: "label_weights", Unlisted: true, Type: Type{Kind: Map, Items: &Type{Kind: Number, Range: Between(0, 1e6)}}, Doc: "With several labels: factor of each label's loss, such as {buy: 5}. Default: 1."},
+	Setting{Name: "trees", Unlisted: true, Optional: true, Type: treesType, Doc: "Gradient-boosted trees to use instead of 'layers'; write {} for the defaults. They take no 'optimizer', 'batch' or 'epochs'. See docs/guides/trees.md."},
+	Setting{Name: "monotone", Unlisted: true, Type: Type{Kind: Map, Items: new(OneOf("increasing", "decreasing"))}, Doc: "For trees: monotone constraints by numeric column, such as {debt: increasing}. They apply to the predicted number, or to the probability of the second of two classes."},
+	Setting{Name: "offset", Unlisted: true, Type: Type{Kind: Text}, Doc: "For trees with the poisson or tweedie loss: a numeric column, or log(COLUMN), that is added to the logarithm of the prediction. With log(exposure), the prediction is proportional to the column exposure."},
+	Setting{Name: "class", Type: Type{Kind: Text, Pattern: `^[A-Za-z_]\w*([./][A-Za-z_]\w*)*:[A-Za-z_]\w*$`, Form: "a Python file and a class of it, such as net:Net for the class Net of net.py"}, Doc: "PyTorch module to use instead of 'layers'. For example, net:Net is the class Net in net.py, next to the workflow file. See docs/guides/pytorch.md."},
+	Setting{Name: "command", Type: Type{Kind: List, Items: &Type{Kind: Text}, AtLeast: 1}, Doc: "Program and arguments of a model plugin to use instead of 'layers'. See docs/reference/plugins.md for the protocol."},
+	Setting{Name: "arguments", Type: Type{Kind: Map, Items: &Type{Kind: JSON}}, Doc: "Arguments for the class's constructor or for the program, such as {hidden: 128}. If the constructor has parameters named 'inputs' and 'outputs', they are filled in automatically."},
+	Setting{Name: "code", Type: Type{Kind: Text}, Doc: "Directory that contains the code for 'class' or 'command', relative to the workflow file. It works like the 'code' setting of the command operator. Default: the workflow's directory."},
 	Setting{Name: "group", Type: Type{Kind: Text}, Doc: "Binary classification: a categorical feature that groups the records, such as user. The ranking loss compares records only within a group, and the evaluate operator reports group_auc."},
 )
 
 // lossType is the type of the setting "model.loss".
 var lossType = Type{
 	Kind: Text, Choices: append(model.LossNames(), model.SoftmaxLoss, boost.Poisson, boost.Quantile, boost.Tweedie),
-	minEditionOf: func(text string) edition.Edition {
-		if text == boost.Tweedie {
-			return edition.TreeConstraints
-		}
-		return edition.First
-	},
+	lateChoices: []string{boost.Tweedie},
 }
 
 // layerType is the type of a layer. modelRule checks which settings apply to which kind of layer.

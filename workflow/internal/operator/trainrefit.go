@@ -6,13 +6,12 @@ import (
 	"math"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/model/boost"
 	"github.com/weir-ml/weir/model"
 )
 
 var refitSetting = Setting{
-	Name: "refit", Since: edition.Refits, Type: Type{Kind: Model, First: Trained},
+	Name: "refit", Type: Type{Kind: Model},
 	Doc: "Model of another train step to train again from the start on more data, usually ${steps.split.all}. The step gets all settings and " +
 		"resources of that step, so it takes only 'data' besides. It keeps the rounds or epochs that validation selected, and a decision " +
 		"threshold. In the registry, the new model carries the evaluation of the earlier one.",
@@ -43,7 +42,7 @@ func (c *TrainConfig) applyRefit() error {
 // dropRejectedPhases keeps a refit from applying changes that a fork made after the step selected by validation. The
 // evaluated model was never trained with those settings, but the refit has more steps, and could reach them.
 func (c *TrainConfig) dropRejectedPhases() {
-	if c.Fork == nil || c.Refit.Selected == 0 || !c.Data.Schema.Edition.Has(edition.RefitPhases) {
+	if c.Fork == nil || c.Refit.Selected == 0 {
 		return
 	}
 	i := slices.IndexFunc(c.Fork.Earlier, func(p Phase) bool { return p.Until >= c.Refit.Version })
@@ -64,10 +63,8 @@ func (c *TrainConfig) Refitted(m model.Trained) model.Trained {
 	}
 	m.Schema.Positive = c.Refit.Schema.Positive
 	m.Refit = &model.Refit{Of: c.Refit.Digest, EarlierRecords: trainingRecords(c.Refit), Records: c.Data.Records}
-	if c.Data.Schema.Edition.Has(edition.CheckedRefits) {
-		o := c.Refit
-		m.Original = &model.Trained{Checkpoint: o.Checkpoint, Digest: o.Digest, Decision: o.Decision, Spec: o.Spec, Schema: o.Schema, Parallel: o.Parallel}
-	}
+	o := c.Refit
+	m.Original = &model.Trained{Checkpoint: o.Checkpoint, Digest: o.Digest, Decision: o.Decision, Spec: o.Spec, Schema: o.Schema, Parallel: o.Parallel}
 	return m
 }
 

@@ -3,7 +3,6 @@ package operator
 import (
 	"maps"
 
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/model/boost"
 	"github.com/weir-ml/weir/internal/training/settings"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
@@ -19,14 +18,14 @@ var treesType = ObjectOf(
 	Setting{Name: "rounds", Default: treeDefaults.Rounds, Type: Type{Kind: Integer, Range: Between(1, boost.MaxRounds)}, Doc: "Maximum number of boosting rounds. A round adds one tree, or one per class if there are more than two."},
 	Setting{Name: "learning_rate", Default: treeDefaults.LearningRate, Type: fraction, Doc: "Factor by which the values of each tree are scaled. A lower rate needs more rounds and usually generalizes better."},
 	Setting{Name: "leaves", Default: treeDefaults.Leaves, Type: Type{Kind: Integer, Range: Between(2, boost.MaxLeaves)}, Doc: "Maximum number of leaves of a tree."},
-	Setting{Name: "max_depth", Since: edition.TreeConstraints, Type: Type{Kind: Integer, Range: Between(1, boost.MaxLeaves)}, Doc: "Maximum number of splits from the root of a tree to a leaf. 'leaves' also applies. Default: no limit."},
+	Setting{Name: "max_depth", Unlisted: true, Type: Type{Kind: Integer, Range: Between(1, boost.MaxLeaves)}, Doc: "Maximum number of splits from the root of a tree to a leaf. 'leaves' also applies. Default: no limit."},
 	Setting{Name: "min_leaf_rows", Default: treeDefaults.MinLeafRows, Type: Type{Kind: Integer, Range: Between(1, 1<<31-1)}, Doc: "Minimum number of training records in a leaf."},
 	Setting{Name: "feature_fraction", Default: treeDefaults.FeatureFraction, Type: fraction, Doc: "Fraction of the features that each round samples."},
 	Setting{Name: "row_fraction", Default: treeDefaults.RowFraction, Type: fraction, Doc: "Fraction of the training records that each round samples."},
 	Setting{Name: "l2", Default: 0, Type: Type{Kind: Number, Range: AtLeast(0)}, Doc: "L2 penalty on the values of the leaves."},
 	Setting{Name: "bins", Default: treeDefaults.Bins, Type: Type{Kind: Integer, Range: Between(2, boost.MaxBins)}, Doc: "Maximum number of bins of a feature. The values of a categorical feature with many more are grouped by their mean label."},
 	Setting{Name: "quantile", Type: Type{Kind: Number, Range: openInterval(0, 1)}, Doc: "For 'loss: quantile': the quantile to predict. Default: 0.5, the median."},
-	Setting{Name: "variance_power", Since: edition.TreeConstraints, Type: Type{Kind: Number, Range: openInterval(1, 2)}, Doc: "For 'loss: tweedie': the power of the mean to which the variance is proportional. Near 1 the loss resembles the Poisson loss, and near 2 the gamma loss. Default: 1.5."},
+	Setting{Name: "variance_power", Unlisted: true, Type: Type{Kind: Number, Range: openInterval(1, 2)}, Doc: "For 'loss: tweedie': the power of the mean to which the variance is proportional. Near 1 the loss resembles the Poisson loss, and near 2 the gamma loss. Default: 1.5."},
 )
 
 // hasTrees reports whether the settings of train declare trees. It also checks the settings as written, because config

@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/text/formula"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
@@ -84,33 +83,17 @@ func ExactKey(key string) (column string, ok bool) {
 	return strings.TrimSpace(strings.TrimSuffix(column, ")")), true
 }
 
-// keyType is the type of a key of unique, group or join.
-var keyType = Type{Kind: Text, minEditionOf: func(text string) edition.Edition {
-	for key := range strings.FieldsFuncSeq(text, func(r rune) bool { return r == ',' || r == '=' }) {
-		if strings.HasPrefix(strings.TrimSpace(key), "exact(") {
-			return edition.ExactKeys
-		}
-	}
-	return edition.First
-}}
-
 // transformTo returns the setting "to" of transform, which also accepts autoName.
 func transformTo() Setting {
 	s := toSetting("table.csv")
 	s.Doc += " With 'auto', Parquet and JSON Lines data keep their format, and other data is written as CSV."
-	s.Type.minEditionOf = func(name string) edition.Edition {
-		if name == autoName {
-			return edition.ImportedModels
-		}
-		return edition.First
-	}
 	return s
 }
 
 var joinType = ObjectOf(
 	Setting{Name: "data", Required: true, Type: Type{Kind: File, Table: true}, Doc: "Table to join. Its keys and the added columns are held in memory."},
 	readSetting,
-	Setting{Name: "on", Required: true, Type: keyType, Doc: "Join key: a column that both tables have, such as 'id'. If the names differ, write 'customer = id', where 'id' is the column of the joined table. Separate several columns with commas. The key must be unique in the joined table. exact(version) keeps spellings such as 1.1 and 1.10 distinct."},
+	Setting{Name: "on", Required: true, Type: Type{Kind: Text}, Doc: "Join key: a column that both tables have, such as 'id'. If the names differ, write 'customer = id', where 'id' is the column of the joined table. Separate several columns with commas. The key must be unique in the joined table. exact(version) keeps spellings such as 1.1 and 1.10 distinct."},
 	Setting{Name: "columns", Type: Type{Kind: List, Items: &Type{Kind: Text}}, Doc: "Columns of the joined table to add. Default: all."},
 	Setting{Name: "otherwise", Default: "keep", Type: OneOf("keep", "drop", "fail"), Doc: "Action for a record without a match: 'keep' leaves the added columns empty (left join), 'drop' removes the record (inner join), and 'fail' fails the step."},
 )
@@ -120,7 +103,6 @@ var _ = register(Operator{
 	Traits: Traits{ReadsTables: true, WritesTable: true},
 	Doc: "Create a table from other tables by joining, computing columns, filtering, deduplicating, grouping and sorting. " +
 		"Unchanged values keep their exact spelling, such as 007, 1.10 and time zone offsets. The settings are applied in the order listed here.",
-	Since:    edition.Tables,
 	Computes: true,
 	Settings: ObjectOf(
 		Setting{Name: "data", Required: true, Type: Type{Kind: File, Table: true}, Doc: tableFiles},
@@ -128,12 +110,12 @@ var _ = register(Operator{
 		readSetting,
 		Setting{Name: "sample", Type: Type{Kind: Number, Range: openInterval(0, 1)}, Doc: "Fraction of the records to keep, sampled with the workflow's seed."},
 		Setting{Name: "join", Type: Type{Kind: List, Items: &joinType, AtMost: 20}, Doc: "Tables to join."},
-		Setting{Name: "new", Type: Type{Kind: Map, Items: &formulaType, AtMost: 1000}, Doc: "Columns to add or replace, as formulas: {total: price * quantity, month: month(date)}. Formulas can use other new columns. With 'group', they can use aggregate functions such as sum(total) and count(). See docs/reference/expressions.md."},
-		Setting{Name: "where", Type: formulaType, Doc: "Filter: keep the records for which this formula is true, such as total > 0 and city != \"Rome\"."},
-		Setting{Name: "unique", Type: Type{Kind: List, Items: &keyType}, Doc: "Deduplicate: keep the first record for each combination of values in these columns. Records are taken in the order of 'sort', or else in file order. exact(version) keeps spellings such as 1.1 and 1.10 distinct."},
-		Setting{Name: "group", Type: Type{Kind: List, Items: &keyType}, Doc: "Group by these columns. The result has one record per group, with these columns and the new columns that use aggregate functions. exact(version) works as it does for 'unique'."},
+		Setting{Name: "new", Type: Type{Kind: Map, Items: &Type{Kind: Text}, AtMost: 1000}, Doc: "Columns to add or replace, as formulas: {total: price * quantity, month: month(date)}. Formulas can use other new columns. With 'group', they can use aggregate functions such as sum(total) and count(). See docs/reference/expressions.md."},
+		Setting{Name: "where", Type: Type{Kind: Text}, Doc: "Filter: keep the records for which this formula is true, such as total > 0 and city != \"Rome\"."},
+		Setting{Name: "unique", Type: Type{Kind: List, Items: &Type{Kind: Text}}, Doc: "Deduplicate: keep the first record for each combination of values in these columns. Records are taken in the order of 'sort', or else in file order. exact(version) keeps spellings such as 1.1 and 1.10 distinct."},
+		Setting{Name: "group", Type: Type{Kind: List, Items: &Type{Kind: Text}}, Doc: "Group by these columns. The result has one record per group, with these columns and the new columns that use aggregate functions. exact(version) works as it does for 'unique'."},
 		Setting{Name: "sort", Type: Type{Kind: List, Items: &Type{Kind: Text}}, Doc: "Columns to sort by, such as [city, -total], where a leading minus sign means descending order. Numbers and times are sorted by value, and missing values come last. All records must fit in the step's memory."},
-		Setting{Name: "sort_first", Since: edition.TypedFormulas, Type: Type{Kind: Boolean}, Doc: "Apply 'sort' before 'unique'. For example, with 'sort: [-at]' and 'unique: [user]', this keeps the latest record of each user. Default: true. With false, 'unique' takes the records in file order. Cannot be combined with 'group'."},
+		Setting{Name: "sort_first", Type: Type{Kind: Boolean}, Doc: "Apply 'sort' before 'unique'. For example, with 'sort: [-at]' and 'unique: [user]', this keeps the latest record of each user. Default: true. With false, 'unique' takes the records in file order. Cannot be combined with 'group'."},
 		Setting{Name: "columns", Type: Type{Kind: List, Items: &Type{Kind: Text}}, Doc: "Columns of the output table, in order. Default: all."},
 		Setting{Name: "rename", Type: Type{Kind: Map, Items: &Type{Kind: Text}}, Doc: "Columns to rename, as {old: new}."},
 		transformTo(),

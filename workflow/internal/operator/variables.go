@@ -4,12 +4,10 @@ import (
 	"maps"
 	"slices"
 	"strings"
-
-	"github.com/weir-ml/weir/internal/edition"
 )
 
 var mlflowSetting = Setting{
-	Name: "mlflow", Since: edition.StepVariables, Early: true, Type: Type{Kind: Boolean},
+	Name: "mlflow", Early: true, Type: Type{Kind: Boolean},
 	Doc: "Let the MLflow client log to this run. The command gets MLFLOW_TRACKING_URI, " +
 		"MLFLOW_RUN_ID and a token that is valid only for this run, while the command is running. See docs/guides/mlflow.md.",
 }
@@ -26,7 +24,7 @@ func mlflowRule(config map[string]any) (setting, problem string) {
 }
 
 var trainEnvironmentSetting = Setting{
-	Name: "environment", Since: edition.StepVariables, Early: true, Type: Type{Kind: Map, Items: &Type{Kind: Text, JSON: true}},
+	Name: "environment", Early: true, Type: Type{Kind: Map, Items: &Type{Kind: Text, JSON: true}},
 	Doc: "Environment variables for a PyTorch module or model plugin while it trains, such as {HF_HUB_OFFLINE: 1}. They are not stored with the model.",
 }
 

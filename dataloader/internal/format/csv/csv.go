@@ -15,6 +15,7 @@ import (
 	"github.com/weir-ml/weir/dataloader/internal/dialect"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 )
 
 // Reader reads the records of a CSV file. It implements tabular.RecordReader.
@@ -152,7 +153,7 @@ func (c *Reader) readFields() ([]string, error) {
 	prevLine := c.scanner.firstLine
 	fields, err := c.scanner.read()
 	if err == nil {
-		if !c.scanner.isValidUTF8 && (c.Header == nil || c.Edition.Has(edition.EqualValues)) {
+		if !c.scanner.isValidUTF8 && (c.Header == nil || c.Edition.Has(encoding.EqualValues)) {
 			c.utf8.Convert(fields, c.scanner.firstLine)
 		}
 		return fields, nil

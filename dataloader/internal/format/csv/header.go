@@ -10,6 +10,7 @@ import (
 
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 )
 
 // NewReader detects the separator and determines the columns, from the header or from rules. name is used in messages.
@@ -44,7 +45,7 @@ func (c *Reader) candidates() []string {
 // findColumns sets the separator and the layout.
 func (c *Reader) findColumns(rules tabular.Rules) (err error) {
 	name, options := c.Name, c.options
-	lenient := rules.Edition.Has(edition.LooseText)
+	lenient := rules.Edition.Has(encoding.LooseText)
 	givenHeader := rules.GivenHeader
 	if givenHeader == nil && rules.Requested != nil && !c.scanner.firstLineHasAny(rules.Requested, c.candidates()) {
 		c.scanner.lenient = lenient

@@ -15,7 +15,7 @@ import (
 	"github.com/weir-ml/weir/dataloader/internal/jsonarray"
 	"github.com/weir-ml/weir/dataloader/internal/jsonvalue"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
-	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 )
 
 // source decodes one JSON object per record.
@@ -24,7 +24,7 @@ type source struct {
 	pos    int // offset of the next byte to parse in the line
 	column int // 1-based position of the syntax error in the line, or 0
 	// lenient accepts NaN as a missing value, and Infinity as a string that is not a finite number. Many programs write
-	// both. See edition.MissingMarkers.
+	// both. See encoding.MissingMarkers.
 	lenient bool
 	nested  jsonvalue.Parser
 	array   *jsonarray.Scanner // if not nil, splits the records instead of LineReader
@@ -78,8 +78,8 @@ func (s *source) errorf(format string, args ...any) error {
 }
 
 func (s *source) Decode(r *tabular.RowReader) error {
-	s.lenient = r.Edition.Has(edition.MissingMarkers)
-	s.nested.Finite = !r.Edition.Has(edition.NestedNaN)
+	s.lenient = r.Edition.Has(encoding.MissingMarkers)
+	s.nested.Finite = !r.Edition.Has(encoding.NestedNaN)
 	if !s.accept('{') {
 		return s.errorf(`%s is not an object; JSON Lines needs one object per line, such as {"a": 1}`, tabular.Excerpt(s.Line))
 	}

@@ -19,7 +19,7 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
-	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -31,7 +31,7 @@ type source struct {
 	query     int   // index of the qid column, or -1
 	list      int   // index of the features column, or -1
 	indexes   []byte
-	indexBits int // width of a feature index; see edition.WideIndexes
+	indexBits int // width of a feature index; see encoding.WideIndexes
 
 	trained *model.IndexRange // nil unless the file is read for a model
 	hasZero bool              // a record has had feature 0
@@ -85,7 +85,7 @@ func (s *source) Decode(r *tabular.RowReader) error {
 	}
 	if !s.started {
 		s.indexBits = 63
-		if r.Edition.Has(edition.WideIndexes) {
+		if r.Edition.Has(encoding.WideIndexes) {
 			s.indexBits = 64
 		}
 		s.started, s.query, s.list = true, r.Index(QueryColumn), r.Index(IndexesColumn)

@@ -7,7 +7,6 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
-	"github.com/weir-ml/weir/internal/edition"
 )
 
 // stringRows buffers a block of rows for ReadStrings. The words of each column index its strings.
@@ -106,7 +105,7 @@ func (r *Reader) JSON(column int) string { return r.stringRows.json[column] }
 // StoresStrings reports whether the file stores a column that ReadStrings returns as strings, and not as numbers or
 // times.
 func (r *Reader) StoresStrings(column int) bool {
-	if c := r.constantAt(column); c != nil && r.Edition.Has(edition.TypedCopies) { // A date in a partition column may still be read as a date.
+	if c := r.constantAt(column); c != nil { // A date in a partition column may still be read as a date.
 		return c.Storage == tabular.StoreText && !c.Quantity && tabular.IsJSONNumber(c.Value)
 	}
 	for _, c := range r.featureColumns {

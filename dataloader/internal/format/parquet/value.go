@@ -19,7 +19,7 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
-	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/model"
 )
@@ -149,12 +149,12 @@ func (c *columnReader) checkName(v *parquet.Value) error {
 }
 
 func (c *columnReader) appendText(b []byte, v *parquet.Value) []byte {
-	hasTypes := c.edition.Has(edition.ParquetTypes)
+	hasTypes := c.edition.Has(encoding.ParquetTypes)
 	switch logical := c.logical.(type) {
 	case *format.DateType:
 		return time.Unix(secondsPerDay*signedValue(v), 0).UTC().AppendFormat(b, time.DateOnly)
 	case *format.TimestampType:
-		if logical.IsAdjustedToUTC && c.edition.Has(edition.Times) {
+		if logical.IsAdjustedToUTC && c.edition.Has(encoding.Times) {
 			return unixTime(signedValue(v), logical.Unit).AppendFormat(b, time.RFC3339)
 		}
 		return unixTime(signedValue(v), logical.Unit).AppendFormat(b, time.DateTime)

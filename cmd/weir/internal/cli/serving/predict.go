@@ -246,7 +246,7 @@ func (s *recordSource) read(ctx context.Context, p *predictor, visit func(fields
 		visitInOrder := func(fields []string, fieldError func(int, error) error) error {
 			return visit(fields, func(field int, err error) error { return fieldError(field, withInputOrder(err, p.columns())) })
 		}
-		return dataloader.ReadRecordsWithJSON(ctx, open, "values", p.columns(), p.rawColumns(), p.jsonColumns(), true, warn, visitInOrder)
+		return dataloader.ReadRecords(ctx, open, "values", p.columns(), p.rawColumns(), p.jsonColumns(), true, warn, visitInOrder)
 	}
 	reading := s.reading
 	reading.Inputs, reading.Verbatim = p.columns(), p.rawColumns()

@@ -1,4 +1,0 @@
-package edition
-
-// Approvals adds the approve and alias operators.
-const Approvals Edition = 3
