@@ -216,6 +216,7 @@ func (c change) update(run *weirv1.Run, f func() error) error {
 	c.compareSettings(run)
 	c.compareRecords(run)
 	releaseOutputs(run)
+	c.markOldRun(run, stepsBefore)
 	run.NotExact = exact.OfRun(run)
 	emitRunEvent := func() {
 		switch {
