@@ -172,11 +172,9 @@ func (j *journalWatch) await(ctx context.Context, proc process.Process, grace ti
 	finishCtx, cancel := context.WithTimeout(context.Background(), finalUploadTimeout)
 	defer cancel()
 	j.follower.Finish(finishCtx, succeeded && j.spec.GetGang().GetRank() == 0)
-	if j.spec.GetReplay().GetReportsFaults() {
-		exit.FaultStep = j.plan.FiredKill(exit, j.follower.LastStep(), wasStopped)
-		exit.LastStep = max(j.follower.LastStep(), j.follower.RestoredStep())
-	}
-	if j.plan.Guarded && exit.GetCode() != 0 {
+	exit.FaultStep = j.plan.FiredKill(exit, j.follower.LastStep(), wasStopped)
+	exit.LastStep = max(j.follower.LastStep(), j.follower.RestoredStep())
+	if exit.GetCode() != 0 {
 		exit.Exception = j.follower.Exception()
 	}
 	if refusal := j.follower.Refusal(); refusal != "" && (!succeeded || j.plan.Strict) {
@@ -196,7 +194,7 @@ func (j *journalWatch) await(ctx context.Context, proc process.Process, grace ti
 // has no finding that explains it.
 func (j *journalWatch) mayHaveFailedWithPeer(exit *weirv1.Exit) bool {
 	commit := j.follower.Commit
-	if !j.plan.Audit || j.spec.GetGang().GetSize() < 2 || commit == nil || j.follower.LastStep() > *commit {
+	if j.spec.GetGang().GetSize() < 2 || commit == nil || j.follower.LastStep() > *commit {
 		return false
 	}
 	j.mu.Lock()

@@ -30,9 +30,7 @@ start_method = "fork"
 
 def prepare(directory, **plan):
     (directory / "work").mkdir(parents=True)
-    (directory / "plan.json").write_text(
-        json.dumps({"directory": str(directory / "work"), "audit": True, "numbering": 2, "guarded": True, **plan})
-    )
+    (directory / "plan.json").write_text(json.dumps({"directory": str(directory / "work"), "numbering": 2, **plan}))
     os.environ["WEIR_JOURNAL"] = str(directory)
     agent.plan.cache_clear()
 

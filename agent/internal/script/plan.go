@@ -44,15 +44,9 @@ type Plan struct {
 	Directory string `json:"directory"`
 	// Locate is set if the first step may not be step 1.
 	Locate bool `json:"locate"`
-	// Audit is set from edition.AuditedScripts on.
-	Audit bool `json:"audit,omitempty"`
-	// Scores is set from edition.SavedScores on. Outputs then has the paths and patterns of the setting "files", among which
-	// the script looks for its saved model.
-	Scores  bool     `json:"scores,omitempty"`
+	// Outputs has the paths and patterns of the setting "files", among which the script looks for its saved model.
 	Outputs []string `json:"outputs,omitempty"`
-	// Guarded is set from edition.GuardedScripts on. Unrestorable then asks the script to save nothing, because it could not
-	// continue from an earlier checkpoint.
-	Guarded      bool `json:"guarded,omitempty"`
+	// Unrestorable asks the script to save nothing, because it could not continue from an earlier checkpoint.
 	Unrestorable bool `json:"unrestorable,omitempty"`
 	// Strict is set from edition.LostState and edition.AttributedScores on.
 	Strict bool `json:"strict,omitempty"`
@@ -93,17 +87,12 @@ func PlanOf(spec *weirv1.TaskSpec) *Plan {
 		kills[f.Point] = f.Version
 	}
 	revision := spec.GetReplay().GetParent().GetRevision()
-	plan := &Plan{
+	return &Plan{
 		Seed: spec.GetSeed(), Node: spec.GetNode(), Directory: spec.GetDirectory(), ScriptHistory: history, Kills: kills,
-		Audit: runEdition.Has(edition.AuditedScripts), Cautious: spec.GetReplay().GetCautious(), Secrets: secretVariables(spec),
+		Outputs: outputPaths(spec), Cautious: spec.GetReplay().GetCautious(), Secrets: secretVariables(spec),
 		RevisedAfter: revision.GetStep(), AcceptsChanges: revision.GetAccepted(),
-		Guarded: runEdition.Has(edition.GuardedScripts), Unrestorable: spec.GetReplay().GetStartOver().GetUnusable(),
-		Strict: runEdition.Has(edition.LostState),
+		Unrestorable: spec.GetReplay().GetStartOver().GetUnusable(), Strict: runEdition.Has(edition.LostState),
 	}
-	if runEdition.Has(edition.SavedScores) {
-		plan.Scores, plan.Outputs = true, outputPaths(spec)
-	}
-	return plan
 }
 
 // outputPaths returns the sorted values of a command's setting "files".

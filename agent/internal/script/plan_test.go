@@ -12,7 +12,8 @@ func TestPlanFollowsTheEditionOfTheRun(t *testing.T) {
 	const secrets = `"secrets":["HF_TOKEN","MLFLOW_TRACKING_TOKEN","WEIR_TASK_TOKEN","WEIR_TOKEN"]`
 	for number, want := range map[uint32]string{
 		6: `"locate":false,` + secrets + `}`,
-		7: `"locate":false,"audit":true,` + secrets + `,"numbering":2}`,
+		8: `"locate":false,` + secrets + `,"numbering":2}`,
+		9: `"locate":false,"strict":true,` + secrets + `,"numbering":2}`,
 	} {
 		content, err := json.Marshal(PlanOf(&weirv1.TaskSpec{
 			Role: weirv1.Role_ROLE_COMMAND, Config: `{"reproducible":true}`, Edition: number,

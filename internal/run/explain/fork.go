@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/internal/training/fork"
@@ -70,7 +69,7 @@ func isDivergedScript(run *weirv1.Run) bool {
 
 // adviseScriptFork returns the advice to continue a failed script with fixed code, if it has a checkpoint.
 func (f Facts) adviseScriptFork(step *weirv1.Step) []*weirv1.Advice {
-	if f.Failed != f.Run || !step.GetReproducible() || !edition.Edition(f.Run.Edition).Has(edition.RevisedScripts) {
+	if f.Failed != f.Run || !step.GetReproducible() {
 		return nil
 	}
 	if step.Checkpoint == nil && proc.InheritedByCommand(f.Run, step) == nil {

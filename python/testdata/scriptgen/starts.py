@@ -112,9 +112,7 @@ class Start:
             plan = {
                 "seed": self._case.seed,
                 "directory": str(work),
-                "audit": True,
                 "numbering": 2,
-                "guarded": True,
                 "secrets": [SECRET_VARIABLE],
                 "cautious": self._cautious,
             }

@@ -66,7 +66,7 @@ def run(function, directory, trace):
 
     def start():
         os.setpgid(0, 0)
-        restarts.prepare(directory / "start", scores=True, outputs=["."])
+        restarts.prepare(directory / "start", outputs=["."])
         os.environ.update(WEIR_CHECKPOINTS=str(directory / "checkpoints"), WEIR_COMMITS="", WEIR_CHECKPOINT_EVERY="4")
         os.environ["WEIR_METRICS"] = str(directory / "metrics")
         os.chdir(directory / "start" / "work")

@@ -11,6 +11,10 @@ def test_plain_loops_resume_exactly_or_get_a_warning(python):
     python("-m", "restarts", Path(__file__).with_name("habits.py"))
 
 
+def test_checkpoint_of_release_1_1_resumes_and_is_replaced(python):
+    python(Path(__file__).with_name("format1.py"))
+
+
 @pytest.mark.long
 def test_audit_names_what_each_rule_of_the_saver_restores(python):
     python(Path(__file__).with_name("without_rules.py"))

@@ -48,13 +48,10 @@ class Plan(TypedDict, total=False):
     revised_after: int  # the step of a fork's checkpoint that other code has saved
     accepts_changes: bool  # The new code may train differently from there on.
     kills: dict[str, int]  # the step from which an injected fault kills the process, by injection point
-    audit: bool  # All ranks have edition 7: checkpoints of format 2, and bounded votes.
-    scores: bool  # All ranks have edition 8: metrics describe the saved model, and TensorBoard writers are kept apart.
-    guarded: bool  # All ranks have edition 8: they share what their audits cannot read, and rotate Trainer's checkpoints.
     strict: bool  # All ranks have edition 9: lost state stops the script, hidden directories are saved, and the best model counts.
     unrestorable: bool  # The script has started over, because it could not continue from its checkpoint.
-    outputs: list[str]  # with scores, the paths and patterns of the files that the command outputs
-    numbering: int  # With 2, get_state_dict's update is no step, a DeepSpeed update is one, and spawned processes seed `random`.
+    outputs: list[str]  # the paths and patterns of the files that the command outputs
+    numbering: int  # With 2, get_state_dict's update is no step, and a DeepSpeed update is one.
     secrets: list[str]  # the names of environment variables
     cautious: bool  # Earlier restarts from this checkpoint have failed, so ordinary objects are not restored.
     shares_signals: bool  # The SIGTERM that stops the agent also reaches the script and its children.

@@ -29,8 +29,7 @@ _copies: dict[str, str] = {}  # this rank's copies of Lightning's checkpoints, b
 
 def spans_gang(world_size: int) -> bool:
     """Report whether a framework trains on all of several ranks, which then all join a collective."""
-    is_supported = bool(agent.plan().get("audit"))  # In earlier editions, a rank may run a release without this module.
-    return is_supported and world_size > 1 and dist.is_initialized() and dist.get_world_size() == world_size
+    return world_size > 1 and dist.is_initialized() and dist.get_world_size() == world_size
 
 
 def install_trainer(trainer_class: type) -> None:

@@ -7,7 +7,7 @@ import functools
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from types import FrameType
-from typing import Any, Protocol
+from typing import Any
 
 from weir.reproducible import agent, devices, hooks, parts, passes, renames, scopes
 from weir.reproducible.audit.changes import Change
@@ -25,6 +25,7 @@ from weir.reproducible.storage.catalog import Catalog
 _SOURCE = "(the source of loop"
 _ATTRIBUTES = "attributes of "
 _REFERENCE = "docs/reference/scripts.md#what-is-saved"
+_UNKNOWN_OPTIMIZER = "an optimizer did not exist when the outermost loop began; create it earlier, or pass it to checkpoint.keep"
 _DATA_ORDER = "the order of the loop's source (shuffle with a DataLoader, or with a generator of its own)"
 
 
@@ -60,42 +61,11 @@ class Roots:
         return self.position.components.values() if self.position else ()
 
 
-class Contents(Protocol):
-    """The part of a checkpoint that depends on its format. `saved` is a whole checkpoint of this rank."""
+class Contents:
+    """The state of the running loops.
 
-    def enter(self, roots: Roots) -> dict[str, object]:
-        """Add a loop, and return the random generators from which its loaders may draw."""
-
-    def leave(self, roots: Roots) -> None: ...
-
-    def capture_epoch(self) -> object:
-        """Return what the top of the innermost loop's iteration needs when a restart runs it again."""
-
-    def restore_epoch(self, saved: Checkpoint, epoch: Any) -> None: ...
-
-    def capture(self, saved: Checkpoint, optimizers: Collection[int]) -> None:
-        """Complete a checkpoint that has the positions. `optimizers` has the ids of those that have updated."""
-
-    def restore(self, saved: Checkpoint) -> None: ...
-
-    def has_optimizer(self) -> bool:
-        """Report whether the script may have had an optimizer when the outermost loop began."""
-
-    def catalog(self, saved: Checkpoint) -> Catalog | None:
-        """Return the list of what users can download, if the format has one."""
-
-    def note_jump(self) -> None:
-        """Note that the loop that is fetching now has skipped iterations."""
-
-    def audit(self, saved: Checkpoint) -> Findings | None:
-        """Examine the state after a restore, if the format allows that."""
-
-
-UNKNOWN_OPTIMIZER = "an optimizer did not exist when the outermost loop began; create it earlier, or pass it to checkpoint.keep"
-
-
-class AuditedContents:
-    """Implements `Contents` for format 2. `outputs` is None if another rank stores the work directory."""
+    `outputs` is None if another rank stores the work directory. In the methods, `saved` is a whole checkpoint of this rank.
+    """
 
     _state: State
     _audit: Audit
@@ -112,6 +82,7 @@ class AuditedContents:
         self._failure: Exception | None = None
 
     def enter(self, roots: Roots) -> dict[str, object]:
+        """Add a loop, and return the random generators from which its loaders may draw."""
         self._loops.append(roots)
         if len(self._loops) == 1:
             try:
@@ -129,6 +100,7 @@ class AuditedContents:
                 del self._state, self._audit  # They refer to this object, and to the script's frames.
 
     def capture_epoch(self) -> object:
+        """Return what the top of the innermost loop's iteration needs when a restart runs it again."""
         with contextlib.suppress(Exception):  # It only prepares the way to a checkpoint.
             return self._state.capture_small()
         return None
@@ -139,10 +111,11 @@ class AuditedContents:
             self._state.restore_small(saved["state"], epoch, rename)
 
     def capture(self, saved: Checkpoint, optimizers: Collection[int]) -> None:
+        """Complete a checkpoint that has the positions. `optimizers` has the ids of those that have updated."""
         if self._failure:
             raise self._failure
         if not all(map(self._state.covers, optimizers)):
-            raise UnsavableState(UNKNOWN_OPTIMIZER)
+            raise UnsavableState(_UNKNOWN_OPTIMIZER)
         sources, outputs = self._sources(), self._outputs
         saved["state"] = self._state.capture(sources, optimizers, is_accumulating=hooks.is_accumulating())
         saved["audit"] = self._audit.record(sources.positioned, has_files=outputs is not None)
@@ -160,15 +133,19 @@ class AuditedContents:
         self._lost += [f"the file {name}" for name in restore_files(self._outputs, files, self._ranks)]
 
     def has_optimizer(self) -> bool:
+        """Report whether the script may have had an optimizer when the outermost loop began."""
         return self._failure is not None or self._state.has_optimizer()
 
     def catalog(self, saved: Checkpoint) -> Catalog:
+        """Return the list of what users can download."""
         return Catalog(self._state.modules(), saved["files"])
 
     def note_jump(self) -> None:
+        """Note that the loop that is fetching now has skipped iterations."""
         self._lost += counting_wrappers(self._scopes())
 
     def audit(self, saved: Checkpoint) -> Findings:
+        """Examine the state after a restore."""
         lost, unknown = self._audit.examine(saved["audit"], self._sources().positioned, self._match_names(saved))
         lost = [_DATA_ORDER if path == ORDER else path for path in lost]
         return Findings(lost + self._lost + sorted(saved["lost_in_workers"] | persistent.lost | parts.lost), unknown)

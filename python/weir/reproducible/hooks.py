@@ -77,8 +77,7 @@ def install() -> None:
     guard.call_before(DataLoader, "_get_iterator", _check_loader, guard.VERDICT)
     _track_loaders()
     guard.wrap(Optimizer, "__init__", _create_optimizer)
-    if agent.plan().get("scores"):
-        scores.install()
+    scores.install()
     if agent.plan().get("debug_at"):
         debugger.install()
 
@@ -115,8 +114,7 @@ def install_deepspeed(engine: type) -> None:
         with record.one_step() if record else contextlib.nullcontext():
             return step(*arguments, **keywords)
 
-    if agent.plan().get("audit"):  # All ranks must decline together.
-        guard.call_before(engine, "__init__", note_engine, guard.CHECKPOINTS)
+    guard.call_before(engine, "__init__", note_engine, guard.CHECKPOINTS)
     if agent.plan().get("numbering"):
         guard.wrap(engine, "step", update)
 
@@ -285,7 +283,7 @@ def _note_batch(inputs: object) -> None:
 
 def _create_optimizer(create: Callable[..., None], optimizer: Optimizer, params: Any, *arguments: Any, **keywords: Any) -> None:
     watchdog.has_optimizer = True
-    if type(params) is set and agent.plan().get("numbering"):
+    if type(params) is set:
         with guard.Contained(guard.CHECKPOINTS):
             params = _in_fixed_order(params)
     create(optimizer, params, *arguments, **keywords)

@@ -235,10 +235,7 @@ class Journal:
         loss = sum(map(float, step.losses))
         is_finite = math.isfinite(loss)
         is_due = step.number % (step.number // _DENSE_LOSS_STEPS + 1) == 0
-        if agent.plan().get("scores"):
-            is_due |= is_finite != self.is_loss_finite  # The last value must show whether training has diverged.
-        elif not is_finite:
-            return
+        is_due |= is_finite != self.is_loss_finite  # The last value must show whether training has diverged.
         self.is_loss_finite = is_finite
         if is_due:
             task.reported_names.add(LOSS)

@@ -14,7 +14,7 @@ from collections.abc import Callable, Mapping
 from types import ModuleType
 from typing import Any
 
-from weir.reproducible import agent, guard, libraries, recovery
+from weir.reproducible import guard, libraries, recovery
 from weir.reproducible.loop import Loop
 
 
@@ -59,8 +59,7 @@ def _obstacle(pl: ModuleType, trainer: Any) -> str:
 def _is_supported(pl: ModuleType, strategy: object) -> bool:
     if type(strategy) in (pl.strategies.DDPStrategy, pl.strategies.SingleDeviceStrategy):
         return True
-    is_sharded = isinstance(strategy, (pl.strategies.FSDPStrategy, getattr(pl.strategies, "ModelParallelStrategy", ())))
-    return is_sharded and agent.plan().get("audit", False)  # Ranks of release 1.1.0 decline.
+    return isinstance(strategy, (pl.strategies.FSDPStrategy, getattr(pl.strategies, "ModelParallelStrategy", ())))
 
 
 class _Driver:

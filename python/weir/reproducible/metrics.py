@@ -1,7 +1,4 @@
-"""Report what a script logs through Trainer, Lightning and TensorBoard, at the training step that Weir has counted.
-
-Runs of earlier editions report only what a framework logs within its resumable loop, so that they still reproduce.
-"""
+"""Report what a script logs through Trainer, Lightning and TensorBoard, at the training step that Weir has counted."""
 
 from __future__ import annotations
 
@@ -18,7 +15,7 @@ from typing import Any
 from weir import task
 from weir._task import commits
 from weir.callbacks.common import report, report_restored_model, scalars
-from weir.reproducible import agent, guard, journal, recovery, writers
+from weir.reproducible import guard, journal, writers
 
 _FRAMEWORKS = ("lightning.pytorch.", "pytorch_lightning.", "transformers.integrations.")
 
@@ -36,8 +33,7 @@ def install_lightning(pl: ModuleType) -> None:
 
 
 def install_tensorboard(writer_class: type) -> None:
-    if agent.plan().get("scores"):
-        guard.call_after(writer_class, "__init__", _directory_of, guard.METRICS)
+    guard.call_after(writer_class, "__init__", _directory_of, guard.METRICS)
     guard.call_after(writer_class, "add_scalar", _add_scalar, guard.METRICS)
     guard.call_after(writer_class, "add_scalars", _add_scalars, guard.METRICS)
     journal.step_observers.append(_report_written)
@@ -47,7 +43,7 @@ def install_tensorboard(writer_class: type) -> None:
 def _step() -> int | None:
     """Return the step of a value that is logged now, or None if it is not reported."""
     record = journal.existing()
-    if (record and record.paused) or not (agent.plan().get("audit") or recovery.is_in_loop()):
+    if record and record.paused:
         return None
     return record.step if record else 0
 
@@ -96,7 +92,7 @@ def _note_written(writer: Any, values: Mapping[str, Any]) -> None:
 
 def _collect(writer: Any, scalar: writers.Scalar) -> None:
     collected = [scalar]
-    if agent.plan().get("scores") and scalar.name not in task.reported_names:
+    if scalar.name not in task.reported_names:
         collected += writers.separate(_directory_of(writer), scalar)
     for name, step, value in collected:
         _written.setdefault(step, {})[name] = value

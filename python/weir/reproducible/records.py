@@ -59,7 +59,7 @@ class Checkpoint(TypedDict, total=False):
     lost_in_workers: set[str]
     names: renames.Names
     pending_loss: torch.Tensor | None  # only if a backward pass has followed the last update
-    # These are from edition 8 on.
+    # Release 1.2.0 and earlier lack these.
     scores: dict[str, list[tuple[Weights, int, float] | tuple[Weights, int, float, int]]]
     shared_tags: dict[str, list[str]]
     model_saves: dict[str, int]  # scores.saves

@@ -39,15 +39,17 @@ from weir.reproducible import (
     writers,
 )
 from weir.reproducible.audit.record import Findings
-from weir.reproducible.contents import AuditedContents, Contents
+from weir.reproducible.contents import Contents
 from weir.reproducible.failures import RestoreError, UnsavableState
-from weir.reproducible.formats import FORMATS
+from weir.reproducible.format1.contents import UpgradingContents
+from weir.reproducible.format1.storage import UpgradingStorage
 from weir.reproducible.loop import Loop
 from weir.reproducible.outputs import Outputs
 from weir.reproducible.ranks import Ranks, Rendezvous
 from weir.reproducible.records import Checkpoint, SavedLoop
-from weir.reproducible.revision import Revision
+from weir.reproducible.revision import Revision, refuse
 from weir.reproducible.storage.common import FORMAT, Header
+from weir.reproducible.storage.packed import PackedStorage
 from weir.reproducible.storage.upload import Upload
 from weir.reproducible.writes import Writes
 
@@ -96,9 +98,9 @@ class Recovery:
         self._clean_step = 0  # the last one whose iteration ended without gradients that no update has applied
         self._postponement = ""  # why the last vote has saved nothing
         self._failure: Exception | None = None  # of Weir's code on the way to the checkpoint
-        self._header = restored or Header(FORMAT if agent.plan().get("audit") else 1, 0, self._ranks.size, 0)
-        self._format = FORMATS[self._header.format]
-        self._storage = self._format.storage(_folder(), self._ranks, self._directories)
+        self._header = restored or Header(FORMAT, 0, self._ranks.size, 0)
+        self._is_format1 = self._header.format == 1  # Such a checkpoint has no audit, so the agent learns nothing of its restore.
+        self._storage = (UpgradingStorage if self._is_format1 else PackedStorage)(_folder(), self._ranks, self._directories)
         self._upload: Upload | None = None  # At most one is in progress.
         self.phase = Phase.REPEATING if restored else self._training_phase()
         if self._header.ranks != self._ranks.size:
@@ -114,7 +116,7 @@ class Recovery:
 
     def _note_process_group(self) -> None:
         self._world = dist.group.WORLD
-        self._rendezvous = Rendezvous(self._ranks) if self._ranks.size > 1 and agent.plan().get("audit") else None
+        self._rendezvous = Rendezvous(self._ranks) if self._ranks.size > 1 else None
 
     def _training_phase(self) -> Phase:
         is_off = self._interval.never or agent.plan().get("local") or agent.plan().get("unrestorable")
@@ -170,12 +172,14 @@ class Recovery:
         self.journal.optimizers.clear()
         sigterm.shield_script()
         self._outputs = Outputs(agent.directory(), self._storage) if self._owns_directory else None
-        self.contents = self._format.contents(self._ranks, self._directories, self._outputs)
+        self.contents = Contents(self._ranks, self._directories, self._outputs)
         watchdog.watch_loop(self._explain_missing_checkpoint)
         if self.phase is not Phase.REPEATING:
             agent.accept_notice(self.phase is Phase.SAVING)
         elif self._header.loop == self._finished_loops:
             self.saved = self._read()
+            if self._is_format1:
+                self.contents = UpgradingContents(self._ranks, self._directories, self._outputs, self.saved)
             self.phase = Phase.RETURNING
             self.journal.paused = True
         else:
@@ -218,23 +222,25 @@ class Recovery:
         may_be_transient = not isinstance(error, Exception) or failures.is_transient(error)
         if agent.plan().get("strict") and may_be_transient and not is_unusable:
             return  # Nothing was trained, and a report would stop a script that another restart may restore.
-        if self._format.reports_restores and (is_own_failure or self._ranks.size == 1 or is_cautious):
+        if not self._is_format1 and (is_own_failure or self._ranks.size == 1 or is_cautious):
             seconds, obstacle = self.saved["seconds"], self.saved["obstacle"]
             self.journal.record_restore(journal.Restore(self._header.step, seconds, obstacle, [lost], unusable=is_unusable))
 
     def _is_unusable(self, error: Exception | None) -> bool:
         """Report whether a failed restore calls for starting over at any cost. A fork's new code can be corrected instead."""
-        plan = agent.plan()
         is_transient = error is not None and failures.is_transient(error)
-        return plan.get("guarded", False) and self._header.step != plan.get("revised_after") and not is_transient
+        return not self._is_format1 and self._header.step != agent.plan().get("revised_after") and not is_transient
 
     def begin_revision(self) -> None:
         """Check the setup against the checkpoint, if other code has saved that."""
-        if isinstance(self.contents, AuditedContents) and self._header.step == agent.plan().get("revised_after"):
-            self.revision = Revision(self.contents, self.saved, self._ranks, self.journal)
-            self.revision.check_fit()
-            if agent.plan().get("accepts_changes"):
-                self.saved["obstacle"] = "its first steps ran with code that trains differently"
+        if self._header.step != agent.plan().get("revised_after"):
+            return
+        if self._is_format1:
+            refuse("a checkpoint of release 1.1.0 needs the same code and arguments; fork without changing them", self._ranks, self.journal)
+        self.revision = Revision(self.contents, self.saved, self._ranks, self.journal)
+        self.revision.check_fit()
+        if agent.plan().get("accepts_changes"):
+            self.saved["obstacle"] = "its first steps ran with code that trains differently"
 
     def arrive(self, loop: Loop) -> None:
         """Note that a loop is at its saved iteration, and restore the checkpoint if that loop is the innermost."""
@@ -248,7 +254,10 @@ class Recovery:
             self.contents.note_jump()
         if not is_innermost:
             return
-        if findings := self.contents.audit(self.saved):
+        if self._is_format1:
+            self._earlier_obstacle = "the duration of its steps under release 1.1.0 is unknown"
+        else:
+            findings = self.contents.audit(self.saved)
             if self.revision:
                 self.revision.apply()
             self._report_audit(findings)
@@ -258,7 +267,7 @@ class Recovery:
         """Record what any rank lacks, or may lack."""
         lost = findings.lost + [f"the file {name}, which was being written" for name in self.saved["unfinished"]]
         all_lost, seconds, obstacles = zip(*self._ranks.gather((lost, self.saved["seconds"], self.saved["obstacle"])), strict=True)
-        unknown = _merge(self._ranks.gather(findings.unknown)) if agent.plan().get("guarded") else findings.unknown
+        unknown = _merge(self._ranks.gather(findings.unknown))
         for path in lost[:_MAX_LOGGED]:  # The verdict can list only a few.
             agent.log(f"the restore lacks {path}")
         self._began_at = time.monotonic() - max(seconds)
@@ -305,7 +314,7 @@ class Recovery:
 
     def save_at_end(self) -> None:
         """Save at the last boundary of an outermost loop, so that a failure of the code after it costs no training."""
-        if self.phase is not Phase.SAVING or not self._format.saves_at_end:
+        if self.phase is not Phase.SAVING:
             return
         step = self.journal.step
         if self._rendezvous and not self._rendezvous.attempt_once(f"end-{step}"):  # The loops of the ranks may differ in length.
@@ -326,7 +335,7 @@ class Recovery:
         A wrapper such as FSDP hides some gradients from a save. But a script may end every iteration with a backward pass.
         """
         has_clean_steps = self._clean_step > 0 and self.journal.step - self._clean_step <= _MAX_POSTPONED_STEPS
-        return hooks.is_accumulating() and (has_clean_steps or not self._format.saves_gradients)
+        return hooks.is_accumulating() and has_clean_steps
 
     def _check_for_optimizer(self, loop: Loop) -> None:
         """Warn early if a loop computes gradients, but seems to update its weights by hand."""
@@ -417,7 +426,7 @@ class Recovery:
         unfinished = self._writes.settle()
         OpenFiles([str(agent.directory())]).flush()
         self._ranks.barrier()  # Another rank may store the files of this one.
-        header = Header(self._header.format, step, self._ranks.size, self._finished_loops)
+        header = Header(FORMAT, step, self._ranks.size, self._finished_loops)
         try:
             self._upload = self._storage.save(header, functools.partial(self._capture, unfinished))
         except UnsavableState as error:  # The script is healthy, and can finish without checkpoints.
@@ -438,12 +447,12 @@ class Recovery:
             seconds=time.monotonic() - self._began_at,
             obstacle=self._obstacle_to_starting_over(),
             unfinished=unfinished,
+            scores=scores.state_dict(),
+            shared_tags=writers.state_dict(),
+            model_saves=dict(scores.saves),
         )
         if hooks.is_accumulating():
             saved["pending_loss"] = hooks.pending_loss()
-        if agent.plan().get("scores"):
-            saved["scores"], saved["shared_tags"] = scores.state_dict(), writers.state_dict()
-            saved["model_saves"] = dict(scores.saves)
         self.contents.capture(saved, self.journal.optimizers)
         self._storage.add_catalog(self.contents.catalog(saved))
         return saved
@@ -507,12 +516,6 @@ def enter(find_obstacle: Callable[[], str] = str) -> Loop | None:
         with recovery.guarded():
             return recovery.enter()
     return None
-
-
-def is_in_loop() -> bool:
-    """Report whether a resumable loop is running."""
-    recovery = _recovery() if _recovery.cache_info().currsize else None
-    return bool(recovery and recovery.loops)
 
 
 def _obstacle() -> str:

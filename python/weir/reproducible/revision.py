@@ -7,10 +7,11 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterable, Sequence
+from typing import NoReturn
 
 from weir.reproducible import agent, hyperparameters
 from weir.reproducible.audit.changes import Change, Effect
-from weir.reproducible.contents import AuditedContents
+from weir.reproducible.contents import Contents
 from weir.reproducible.journal import Journal
 from weir.reproducible.ranks import Ranks
 from weir.reproducible.records import Checkpoint
@@ -21,7 +22,7 @@ _MAX_LOGGED = 200
 class Revision:
     """Create it at the entry of the checkpoint's loop. Its methods are collectives, and end the process to refuse the fork."""
 
-    def __init__(self, contents: AuditedContents, saved: Checkpoint, ranks: Ranks, journal: Journal) -> None:
+    def __init__(self, contents: Contents, saved: Checkpoint, ranks: Ranks, journal: Journal) -> None:
         self._contents = contents
         self._saved = saved
         self._ranks = ranks
@@ -69,14 +70,17 @@ class Revision:
             agent.warn(text)
 
     def _refuse_if(self, problem: str) -> None:
-        problem = next(filter(None, self._ranks.gather(problem)), "")
-        if not problem:
-            return
-        refusal = f"the fork cannot continue after step {self._step}: {problem}"
-        self._journal.record_refusal(refusal)
-        agent.log(refusal)
-        self._ranks.barrier()
-        os._exit(1)  # The script could catch an exception, and publish untrained weights.
+        if problem := next(filter(None, self._ranks.gather(problem)), ""):
+            refuse(problem, self._ranks, self._journal)
+
+
+def refuse(problem: str, ranks: Ranks, journal: Journal) -> NoReturn:
+    """Fail the fork without a restart. It is a collective."""
+    refusal = f"the fork cannot continue after step {agent.plan()['revised_after']}: {problem}"
+    journal.record_refusal(refusal)
+    agent.log(refusal)
+    ranks.barrier()
+    os._exit(1)  # The script could catch an exception, and publish untrained weights.
 
 
 def _names(changes: Iterable[Change], effect: Effect) -> str:

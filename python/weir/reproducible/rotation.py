@@ -21,8 +21,7 @@ _groups: dict[int, Ranks] = {}  # by the id of a Trainer whose `train` is runnin
 
 
 def install(trainer_class: type) -> None:
-    if agent.plan().get("guarded"):
-        guard.wrap(trainer_class, "train", _train)
+    guard.wrap(trainer_class, "train", _train)
 
 
 def _train(train: Callable[..., Any], trainer: Any, *arguments: Any, **keywords: Any) -> Any:

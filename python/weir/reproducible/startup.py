@@ -43,7 +43,7 @@ def install() -> None:
     # A spawned child may import random before it has a name, so all children would draw the same numbers.
     if "--multiprocessing-fork" not in sys.orig_argv:
         actions["random"] = lambda module: module.seed(_seed("random"))
-    elif agent.plan().get("numbering"):
+    else:
         actions["multiprocessing.spawn"] = _seed_when_named
     sys.meta_path.insert(0, _ImportWatcher(actions))
     for name, action in list(actions.items()):
@@ -54,7 +54,7 @@ def install() -> None:
 
 
 def _report_exception() -> None:
-    if hasattr(sys, "last_value") and agent.plan().get("guarded"):
+    if hasattr(sys, "last_value"):
         from weir.reproducible import failures
 
         if (error := failures.uncaught_exception()) is not None:
@@ -140,7 +140,7 @@ def _configure_lightning(package: ModuleType) -> None:
 
 
 def _configure_tensorboard(module: ModuleType) -> None:
-    if not declined and agent.plan().get("audit") and "torch" in sys.modules:
+    if not declined and "torch" in sys.modules:
         from weir.reproducible import metrics
 
         metrics.install_tensorboard(module.SummaryWriter)

@@ -20,7 +20,7 @@ import transformers
 from transformers.trainer_callback import ExportableState, TrainerCallback, TrainerState
 
 from weir._shared import usercode
-from weir.reproducible import agent, guard, libraries, recovery, scopes
+from weir.reproducible import guard, libraries, recovery, scopes
 from weir.reproducible.introspection import module_of
 from weir.reproducible.loop import Loop
 
@@ -60,8 +60,6 @@ def _obstacle(trainer: Any, resume_from_checkpoint: object) -> str:
     for name in ("deepspeed", "fsdp_xla", "parallelism_config", "auto_find_batch_size", "ignore_data_skip"):
         if getattr(trainer.args, name, None) or getattr(trainer, f"is_{name}_enabled", False):
             return f"it sets {name}; resume with weir.callbacks.TrainerCallback instead"
-    if getattr(trainer, "is_fsdp_enabled", False) and not agent.plan().get("audit"):  # Ranks of release 1.1.0 decline.
-        return "it sets fsdp; resume with weir.callbacks.TrainerCallback instead"
     return ""
 
 

@@ -1,5 +1,4 @@
-"""Script checkpoints of format 1, which release 1.1.0 reads and writes.
+"""Read the script checkpoints of format 1, which release 1.1.0 has written. The restored script saves in the current format.
 
-A run keeps its format, because its ranks may restart on agents of either release. The names under which this package finds
-objects are part of that format, so its rules must not change. Such checkpoints have no audit.
+The names under which this package finds objects are part of format 1, so its rules must not change. Such checkpoints have no audit.
 """

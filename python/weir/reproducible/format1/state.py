@@ -1,14 +1,13 @@
-"""Find the objects that a training loop changes, and save and restore them in place."""
+"""Find the objects that a training loop changes, and restore them in place."""
 
 from __future__ import annotations
 
 import argparse
 import functools
-import os
 import sys
-from collections.abc import Callable, Iterator, Mapping
-from pathlib import Path, PurePath
-from types import FrameType, GeneratorType, SimpleNamespace
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from types import FrameType, SimpleNamespace
 from typing import Any
 
 import torch
@@ -23,7 +22,6 @@ from weir.reproducible.scopes import Locals, Scope
 
 _MAX_MEMBERS = 64  # A longer list holds data, not optimizers or models.
 _MAX_DEPTH = 5
-_MAX_PATH_LENGTH = 4096  # A longer string may be a whole corpus.
 
 
 class State:
@@ -32,12 +30,8 @@ class State:
     def __init__(self, outer: State | None = None) -> None:
         self.generators: dict[str, object] = dict(outer.generators) if outer else {}
         self._outer = outer
-        self._parts: dict[str, Stateful] = {}
+        self._parts: dict[str, Stateful | Variables] = {}
         self._seen: dict[int, object] = dict(outer._seen) if outer else {}
-
-    def covers(self, object_id: int) -> bool:
-        """Report whether the object with an id is saved."""
-        return object_id in self._seen
 
     def add_frame(self, frame: FrameType) -> None:
         """Add the variables of the function that runs a loop, of its module and of the main module."""
@@ -49,7 +43,7 @@ class State:
             variables = Variables(Locals(frame, lambda _: True))
             # A restart calls the function before it restores the values that the outer loop passes to it.
             passed = {id(value) for value in rebound.values() if not is_scalar(value)}
-            variables.mark_changed(lambda value: id(value) in passed)
+            variables.mark_rebound(lambda value: id(value) in passed)
             self._add_variables(frame.f_code.co_name, variables, 0)
         for namespace in frame.f_globals, vars(sys.modules["__main__"]):
             if self._is_new(namespace):
@@ -121,51 +115,8 @@ class State:
     def _variables(self) -> dict[str, Variables]:
         return {name: part for name, part in self._parts.items() if isinstance(part, Variables)}
 
-    def capture_numbers(self) -> dict[str, Any]:
-        """Return the counters and scores that the loop has changed, in a form that `restore` accepts."""
-        return {name: numbers for name, variables in self._variables().items() if (numbers := variables.numbers())}
-
-    def capture(self, sources: set[int], output_directories: set[str]) -> dict[str, Any]:
-        """Return the state, without copying tensors.
-
-        Args:
-            sources: The ids of the objects that loops iterate over, which are omitted.
-            output_directories: Where the loop has written files. Their names may contain the time of the start, so the
-                variables that refer to them are saved.
-        """
-
-        def is_output_path(value: Any) -> bool:
-            if not issubclass(type(value), (str, PurePath)) or len(str(value)) > _MAX_PATH_LENGTH:
-                return False
-            path = Path(os.path.normpath(Path.cwd() / value))
-            return str(path) in output_directories or str(path.parent) in output_directories
-
-        for variables in self._variables().values():
-            variables.mark_changed(is_output_path)
-            for name, value in variables.values().items():
-                if variables.existed(name) and _is_data_iterator(value) and id(value) not in sources:
-                    agent.warn(
-                        f"the iterator '{name}' starts over after a restart; pass it to checkpoint.batches, or create it at each use"
-                    )
-            for name in self._lost_objects(variables):
-                agent.warn(
-                    f"the object '{name}' was created within the loop, so a restart loses it; keep a state_dict or plain values instead"
-                )
-        return {name: part.state_dict() for name, part in self._parts.items() if id(part) not in sources}
-
-    def _lost_objects(self, variables: Variables) -> Iterator[str]:
-        """Yield the variables with an object that is not saved, and seems to be meant for later iterations."""
-        for name, value in variables.rebound().items():
-            if issubclass(type(value), torch.nn.Module):
-                is_lost = any(layer._parameters and id(layer) not in self._seen for layer in value.modules())
-            else:
-                is_known = id(value) in self._seen or id(getattr(value, "__dict__", None)) in self._seen
-                is_lost = variables.existed(name) and _is_uploaded(type(value)) and not is_known
-            if is_lost:
-                yield name
-
     def restore(self, saved: Mapping[str, Any]) -> None:
-        """Return all objects to a result of `capture`."""
+        """Return all objects to their saved states."""
         missing = [name for name, state in saved.items() if state and name not in self._parts]
         if missing and self._outer is None:  # An inner loop also finds the leftovers of the previous epoch.
             agent.warn(f"{missing[0]} does not exist after the restart, and was not restored; create it before the outermost loop")
@@ -177,13 +128,6 @@ class State:
                 part.load_state_dict(saved[name])
             except Exception as error:
                 raise RestoreError(f"cannot restore {name}: {error}; build it in the same way at every start") from error
-
-
-def _is_data_iterator(item: object) -> bool:
-    """Report whether an object is of a kind that scripts draw batches from, and has a position that cannot be saved."""
-    kind = type(item)
-    is_common = kind is GeneratorType or kind.__module__ in ("itertools", DataLoader.__module__)
-    return is_common and hasattr(kind, "__next__") and not is_stateful(item)
 
 
 def _is_uploaded(kind: type) -> bool:

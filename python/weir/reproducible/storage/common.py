@@ -18,7 +18,7 @@ from weir.reproducible.storage.upload import Upload
 if TYPE_CHECKING:
     from weir.reproducible.storage.catalog import Catalog
 
-FORMAT = 2  # Runs before edition 7 keep format 1.
+FORMAT = 2
 ROOT = ".weir"
 INLINE_BYTES = 64 << 10  # A smaller tensor is stored with the pickle.
 
@@ -72,7 +72,7 @@ class Storage(Protocol):
     def add_file(self, path: Path, key: str | None) -> str:
         """Add a file during `capture`, and return its key. `key` is its key in the last checkpoint, if it has not changed."""
 
-    def add_catalog(self, catalog: Catalog | None) -> None:
+    def add_catalog(self, catalog: Catalog) -> None:
         """Add, during `capture`, the list of what users can download."""
 
     def copy_file(self, key: str, path: Path) -> None:

@@ -62,7 +62,7 @@ class _Draft:
 
 
 class PackedStorage:
-    """Implements `common.Storage` for format 2.
+    """Implements `common.Storage`.
 
     Args:
         folder: The shared checkpoint directory.
@@ -79,7 +79,7 @@ class PackedStorage:
         self._files: dict[str, Source] = {}
         self._catalog: Catalog | None = None
 
-    def add_catalog(self, catalog: Catalog | None) -> None:
+    def add_catalog(self, catalog: Catalog) -> None:
         self._catalog = catalog
 
     def add_file(self, path: Path, key: str | None) -> str:
@@ -129,8 +129,11 @@ class PackedStorage:
     def _holdings(self, sizes: Mapping[str, int]) -> Holdings:
         return Holdings(sizes, frozenset(sizes.keys() & self._packs.extents.keys()))
 
-    def _write(self, header: Header, draft: _Draft, others: set[str]) -> None:
+    def _replace_header(self, header: Header) -> None:
         header.write(self._folder, self._ranks.rank)
+
+    def _write(self, header: Header, draft: _Draft, others: set[str]) -> None:
+        self._replace_header(header)
         sources = {key: tensor for key, tensor in draft.large.items() if key not in others} | self._files
         inline_bytes = sum(len(source) for source, *_ in draft.tensors if isinstance(source, bytes)) + draft.pickled.tell()
         eviction.check(self._packs.directory.parent, self._ranks.rank, inline_bytes + sum(source.nbytes for source in sources.values()))
