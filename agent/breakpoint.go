@@ -64,7 +64,7 @@ func (s *LocalStep) prepareBreakpoint(spec *weirv1.TaskSpec, dir string, from St
 	if spec.Command[0] == "python3" {
 		spec.Command[0] = plugin.Interpreter()
 	}
-	host := []string{fmt.Sprintf("%s=%d", plugin.EditionVariable, spec.Edition)}
+	host := []string{kernelsVariable(pinnedKernels)}
 	for _, variable := range plugin.CommandEnvironment(host, "", cmp.Or(s.capability(spec), plugin.Capability())) {
 		name, value, _ := strings.Cut(variable, "=")
 		if _, isSet := spec.Environment[name]; !isSet {

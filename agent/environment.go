@@ -13,7 +13,6 @@ import (
 	"github.com/weir-ml/weir/agent/internal/taskspec"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/host/pyenv"
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/plugin"
@@ -87,14 +86,14 @@ type forkServers struct {
 type venvServer struct {
 	*plugin.ForkServer
 	venv    pyenv.Venv
-	kernels edition.Edition // see kernelsOf
+	kernels kernelChoice
 	tasks   int
 	stop    func()
 }
 
 // forkServerOf returns the fork server of an environment, or nil if it has none. The server is valid until release is
 // called. Per-run users rule out a fork server, because it would import the team's packages as root.
-func (r *runner) forkServerOf(venv pyenv.Venv, kernels edition.Edition) (_ *plugin.ForkServer, release func()) {
+func (r *runner) forkServerOf(venv pyenv.Venv, kernels kernelChoice) (_ *plugin.ForkServer, release func()) {
 	if r.forkServer == nil || r.users != nil {
 		return nil, func() {}
 	}

@@ -8,13 +8,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/weir-ml/weir/agent/internal/process"
 	"github.com/weir-ml/weir/agent/internal/workdir"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/host/pyenv"
 	"github.com/weir-ml/weir/internal/plugin"
 	"github.com/weir-ml/weir/python"
@@ -78,8 +76,8 @@ func (r *runner) startForkServer() (stop func()) {
 		return func() {} // fake processes do not use it
 	}
 	var stopUnpinned, stopPinned func()
-	r.forkServer, stopUnpinned = r.openForkServer(r.cfg.Directory, "", edition.First)
-	r.pinnedForkServer, stopPinned = r.openFurtherForkServer("", edition.PinnedKernels)
+	r.forkServer, stopUnpinned = r.openForkServer(r.cfg.Directory, "", nativeKernels)
+	r.pinnedForkServer, stopPinned = r.openFurtherForkServer("", pinnedKernels)
 	return func() {
 		r.venvServers.trim(0)
 		stopPinned()
@@ -87,30 +85,41 @@ func (r *runner) startForkServer() (stop func()) {
 	}
 }
 
-// kernelsOf returns the earliest edition that selects the same kernels as the programs of a task. Libraries select their
-// kernels at load time, so each edition that kernelsOf returns needs its own fork server.
-func kernelsOf(spec *weirv1.TaskSpec) edition.Edition {
-	if spec.GetRole() == weirv1.Role_ROLE_WORKER && edition.Edition(spec.GetEdition()).Has(edition.PinnedKernels) {
-		return edition.PinnedKernels
+// kernelChoice determines how OpenBLAS and NumPy select their kernels. They do so at load time, so each choice needs its own fork
+// server.
+type kernelChoice int
+
+const (
+	nativeKernels kernelChoice = iota // by the processor
+	pinnedKernels                     // by the instruction set that PyTorch uses
+)
+
+// kernelsOf returns the choice for the programs of a task.
+func kernelsOf(spec *weirv1.TaskSpec) kernelChoice {
+	if spec.GetRole() == weirv1.Role_ROLE_WORKER {
+		return pinnedKernels
 	}
-	return edition.First
+	return nativeKernels
 }
 
-// kernelsVariable returns the variable that makes plugin.Environment select the kernels of an edition.
-func kernelsVariable(kernels edition.Edition) string {
-	return plugin.EditionVariable + "=" + strconv.Itoa(int(kernels))
+// kernelsVariable returns the variable that makes plugin.Environment apply a choice.
+func kernelsVariable(kernels kernelChoice) string {
+	if kernels == pinnedKernels {
+		return plugin.PinnedVariable + "=1"
+	}
+	return plugin.PinnedVariable + "="
 }
 
 // ownForkServer returns the fork server for a task that uses the node's own interpreter, or nil.
 func (r *runner) ownForkServer(spec *weirv1.TaskSpec) *plugin.ForkServer {
-	if kernelsOf(spec) == edition.PinnedKernels {
+	if kernelsOf(spec) == pinnedKernels {
 		return r.pinnedForkServer
 	}
 	return r.forkServer
 }
 
 // openFurtherForkServer is openForkServer in a new directory.
-func (r *runner) openFurtherForkServer(venv pyenv.Venv, kernels edition.Edition) (_ *plugin.ForkServer, stop func()) {
+func (r *runner) openFurtherForkServer(venv pyenv.Venv, kernels kernelChoice) (_ *plugin.ForkServer, stop func()) {
 	dir, err := os.MkdirTemp(r.cfg.Directory, "fork-")
 	if err != nil {
 		return nil, func() {}
@@ -125,7 +134,7 @@ func (r *runner) openFurtherForkServer(venv pyenv.Venv, kernels edition.Edition)
 // openForkServer opens a fork server in dir. The server has PyTorch imported, so that the workers' programs start
 // quickly. Its process starts on the first request, and exits when it has been idle for a while or when stop is called.
 // On any failure, openForkServer returns nil, and workers start their programs themselves.
-func (r *runner) openForkServer(dir string, venv pyenv.Venv, kernels edition.Edition) (_ *plugin.ForkServer, stop func()) {
+func (r *runner) openForkServer(dir string, venv pyenv.Venv, kernels kernelChoice) (_ *plugin.ForkServer, stop func()) {
 	source, err := plugin.PythonPackage()
 	if err != nil {
 		return nil, func() {}

@@ -52,7 +52,7 @@ type runner struct {
 	jobs             job.Manager
 	users            *userPool          // nil if runs use the agent's user
 	forkServer       *plugin.ForkServer // forks the workers' programs; may be nil
-	pinnedForkServer *plugin.ForkServer // replaces forkServer from edition.PinnedKernels on
+	pinnedForkServer *plugin.ForkServer // replaces forkServer for tasks with pinnedKernels
 	venvServers      forkServers        // replace forkServer for steps with a Python environment
 	// serving is the state directory of detached processes, or nil if there are none.
 	serving *servingDir

@@ -4,17 +4,14 @@ import (
 	"fmt"
 	"runtime"
 	"slices"
-	"strconv"
 	"strings"
 
 	"golang.org/x/sys/cpu"
-
-	"github.com/weir-ml/weir/internal/edition"
 )
 
-// EditionVariable has the edition whose kernels the programs of a worker use. The agent sets it. A process without it,
-// such as a serving process, follows the first edition.
-const EditionVariable = "WEIR_KERNELS_EDITION"
+// PinnedVariable, if it is not empty, makes OpenBLAS and NumPy use the kernels of the instruction set that PyTorch uses. The
+// agent sets it for workers. In other processes, such as serving processes, they choose by the processor.
+const PinnedVariable = "WEIR_KERNELS_PINNED"
 
 // CapabilityVariable has the result of CapabilityFor in a worker whose step has an instruction set. The agent sets it.
 const CapabilityVariable = "WEIR_KERNELS_CAPABILITY"
@@ -28,19 +25,18 @@ const (
 // kernelSelectors are the variables by which libraries select their kernels when they are loaded.
 var kernelSelectors = []string{"ATEN_CPU_CAPABILITY", "MKL_CBWR", "ONEDNN_MAX_CPU_ISA", "OPENBLAS_CORETYPE", numpyEnabled, numpyDisabled}
 
-// pinsKernels reports whether the environment of a worker or fork server asks for edition.PinnedKernels.
+// pinsKernels reports whether the environment of a worker or fork server sets PinnedVariable.
 func pinsKernels(hostEnv []string) bool {
 	for _, variable := range slices.Backward(hostEnv) {
-		if value, found := strings.CutPrefix(variable, EditionVariable+"="); found {
-			number, err := strconv.ParseUint(value, 10, 16)
-			return err == nil && edition.Edition(number).Has(edition.PinnedKernels)
+		if value, found := strings.CutPrefix(variable, PinnedVariable+"="); found {
+			return value != ""
 		}
 	}
 	return false
 }
 
 // OverridesKernels reports whether a worker's programs must use kernels that the user has selected, which a fork server
-// has not loaded. Before edition.PinnedKernels, a forked program ignores that choice.
+// has not loaded.
 func OverridesKernels(hostEnv []string) bool {
 	return pinsKernels(hostEnv) && slices.ContainsFunc(hostEnv, func(variable string) bool {
 		name, _, _ := strings.Cut(variable, "=")
@@ -102,7 +98,7 @@ const (
 	numpyLevel4 = numpyLevel3 + " X86_V4 AVX512F AVX512CD AVX512_SKX"
 )
 
-// kernelVariables returns the variables of edition.PinnedKernels. userNames are the variables that the user sets.
+// kernelVariables returns the variables that pin the kernels. userNames are the variables that the user sets.
 // OpenBLAS does not check that the processor can run the kernels, so the selected kernels never exceed the processor's
 // level.
 func kernelVariables(p processor, capability string, userNames []string) []string {

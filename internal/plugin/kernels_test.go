@@ -39,19 +39,19 @@ func valueOf(environment []string, name string) string {
 	return ""
 }
 
-func TestEditionAndUserSelectTheKernels(t *testing.T) {
-	const core, old, pinning = "OPENBLAS_CORETYPE", EditionVariable + "=5", EditionVariable + "=6"
+func TestAgentAndUserSelectTheKernels(t *testing.T) {
+	const core, native, pinning = "OPENBLAS_CORETYPE", PinnedVariable + "=", PinnedVariable + "=1"
 	pinned := valueOf(kernelVariables(thisProcessor(), Capability(), nil), core)
 	for name, test := range map[string]struct {
 		host       []string
 		want       string
 		isOverride bool
 	}{
-		"no edition":                 {[]string{core + "=Zen"}, "", false},
-		"edition 5":                  {[]string{old}, "", false},
-		"edition 5 with a choice":    {[]string{old, SecretPrefix + core + "=Zen"}, "Zen", false},
-		"edition 6 ignores the host": {[]string{pinning, core + "=Zen"}, pinned, false},
-		"edition 6 with a choice":    {[]string{pinning, SecretPrefix + core + "=Zen"}, "Zen", true},
+		"no variable":             {[]string{core + "=Zen"}, "", false},
+		"native":                  {[]string{pinning, native}, "", false},
+		"native with a choice":    {[]string{native, SecretPrefix + core + "=Zen"}, "Zen", false},
+		"pinned ignores the host": {[]string{pinning, core + "=Zen"}, pinned, false},
+		"pinned with a choice":    {[]string{pinning, SecretPrefix + core + "=Zen"}, "Zen", true},
 	} {
 		got := valueOf(Environment(test.host, "", Capability()), core)
 		if got != test.want || OverridesKernels(test.host) != test.isOverride {

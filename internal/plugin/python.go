@@ -110,8 +110,8 @@ func ModelEnvironment(machine []string) []string {
 const HugePages = "GLIBC_TUNABLES=glibc.malloc.hugetlb=1"
 
 // Environment returns the environment for a training program, derived from hostEnv. It prepends
-// packagePath, if not empty, to PYTHONPATH, and pins the instruction set to capability; see Capability. The edition in
-// hostEnv's EditionVariable decides which libraries are pinned.
+// packagePath, if not empty, to PYTHONPATH, and pins the instruction set to capability; see Capability.
+// hostEnv's PinnedVariable decides which libraries are pinned.
 func Environment(hostEnv []string, packagePath, capability string) []string {
 	var secrets []string
 	for _, variable := range hostEnv {
