@@ -56,13 +56,12 @@ type checkpointUploader struct {
 	last         checkpointEntry // the newest entry in the previous scan
 	lastError    string
 	// creationOf reports how an entry was created. It is valid until unwatch is called.
-	creationOf  func(name string) creationKind
-	unwatch     func()
-	gang        bool // other ranks may write parts of a checkpoint
-	alwaysPrune bool // older entries are deleted, however the newest one was written
-	rank        uint32
-	deleted     string // the first deleted entry that does not look like an older checkpoint
-	warn        func(text string)
+	creationOf func(name string) creationKind
+	unwatch    func()
+	gang       bool // other ranks may write parts of a checkpoint
+	rank       uint32
+	deleted    string // the first deleted entry that does not look like an older checkpoint
+	warn       func(text string)
 
 	// whole stores the whole directory. It is nil in editions that store only the newest entry. Once it is used, storesWhole
 	// stays set, because only a later checkpoint of that format lets the sweep delete its files.
@@ -136,7 +135,7 @@ func (r *runner) openCheckpoints(
 	}
 	base := filepath.Join(w.Path, "weir-state") // Directly in w.Path, the directory would be a script's ../checkpoints.
 	s := &checkpointUploader{store: store, user: w.User, dir: filepath.Join(base, "checkpoints"), log: launch.Stderr, onCheckpoint: onStatus}
-	s.gang, s.alwaysPrune = launch.Spec.GetGang().GetSize() > 1, !edition.Edition(launch.Spec.GetEdition()).Has(edition.KeptCheckpoints)
+	s.gang = launch.Spec.GetGang().GetSize() > 1
 	keepsAll := edition.Edition(launch.Spec.GetEdition()).Has(edition.KeptOutputs)
 	s.location, s.rank = nextCheckpoint(launch.Spec), launch.Spec.GetGang().GetRank()
 	s.warn = func(text string) { warn(launch.Stdout, w, text) }
@@ -275,7 +274,7 @@ func (u *checkpointUploader) scanNewest(ctx context.Context, found checkpointEnt
 	u.lastUploaded = found
 	u.location.Version++
 	u.onCheckpoint(c)
-	if !isCommitted && !u.alwaysPrune {
+	if !isCommitted {
 		return nil
 	}
 	u.forEachEntry(func(other checkpointEntry) {

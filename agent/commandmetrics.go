@@ -20,7 +20,6 @@ import (
 	"github.com/weir-ml/weir/agent/internal/taskenv"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/wait"
@@ -64,11 +63,7 @@ func (r *runner) collectMetrics(launch *process.Launch) (c *collector, end func(
 	if script.PlanOf(launch.Spec) != nil { // Its first point may be from its setup, or count epochs.
 		c.afterStep, _ = strconv.ParseUint(taskenv.Lookup(launch.Environment, "WEIR_COMMITTED_STEP"), 10, 64) // 0 without a checkpoint
 	}
-	launch.Environment = append(launch.Environment, "WEIR_METRICS="+c.path)
-	c.annotates = edition.Edition(launch.Spec.GetEdition()).Has(edition.SavedScores)
-	if c.annotates {
-		launch.Environment = append(launch.Environment, "WEIR_METRICS_FORMAT=2")
-	}
+	launch.Environment = append(launch.Environment, "WEIR_METRICS="+c.path, "WEIR_METRICS_FORMAT=2")
 	stop := background(context.Background(), c.run)
 	return c, sync.OnceValue(func() scores {
 		stop()
@@ -89,7 +84,6 @@ type collector struct {
 	isRestart   bool
 	replacesAll bool // the points also supersede those before their first step
 	resumes     bool // the command has a checkpoint, so it may not report an earlier metric again
-	annotates   bool // the file may have annotations, and the scores have summaries
 
 	mu          sync.Mutex // guards the fields below
 	board       scoreboard
@@ -171,7 +165,7 @@ func (c *collector) scores(ctx context.Context) scores {
 		}
 		c.board.addStored(stored)
 	}
-	return c.board.scores(c.annotates)
+	return c.board.scores()
 }
 
 func (c *collector) warnf(format string, args ...any) {
@@ -222,7 +216,7 @@ func (c *collector) parseLine(line []byte) {
 	if errors.Is(err, series.ErrNoStep) {
 		p.Step, err = c.last+1, nil
 	}
-	if err != nil && c.annotates {
+	if err != nil {
 		if annotation := series.ParseAnnotation(line); annotation != nil {
 			c.board.annotate(annotation)
 			return

@@ -110,7 +110,7 @@ func TestScoresFollowAnnotations(t *testing.T) {
 					t.Fatal(err)
 				}
 				c := newCollector(store, fmt.Sprintf("R/fit/1/command/0/%d", i+1), path, t.Output())
-				c.annotates, c.resumes, c.afterStep = true, i > 0, uint64(3*i)
+				c.resumes, c.afterStep = i > 0, uint64(3*i)
 				result = c.finish(t.Context())
 			}
 			summary := result.summaries["loss"]

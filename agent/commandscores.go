@@ -104,7 +104,7 @@ func (b scoreboard) addStored(stored *series.Series) {
 }
 
 // scores returns the scores that fit into the replicated state.
-func (b scoreboard) scores(withSummaries bool) scores {
+func (b scoreboard) scores() scores {
 	result := scores{values: make(map[string]float64, len(b))}
 	for name, score := range b {
 		if score.hasPoint || score.isOfSavedModel() {
@@ -112,9 +112,6 @@ func (b scoreboard) scores(withSummaries bool) scores {
 		}
 	}
 	series.LimitLast(result.values)
-	if !withSummaries {
-		return result
-	}
 	result.summaries = make(map[string]*weirv1.MetricSummary, len(result.values))
 	for name, value := range result.values {
 		score := b[name]

@@ -15,7 +15,6 @@ import (
 	"github.com/weir-ml/weir/agent/internal/taskenv"
 	"github.com/weir-ml/weir/agent/internal/workdir"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/host/workingcopy"
 	"github.com/weir-ml/weir/internal/wait"
@@ -42,7 +41,7 @@ type importWatch struct {
 
 // importsUpload reports whether a task imports editable packages from its uploaded code.
 func importsUpload(spec *weirv1.TaskSpec) bool {
-	return spec.GetFolder() != nil && spec.GetJob() == nil && edition.Edition(spec.GetEdition()).Has(edition.UploadedImports)
+	return spec.GetFolder() != nil && spec.GetJob() == nil
 }
 
 // withUploadedImports returns the environment in which Python imports editable packages from the directory code.

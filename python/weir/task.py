@@ -36,8 +36,8 @@ def write_point(step: int, values: Mapping[str, float]) -> None:
 
 
 def annotate(**fields: object) -> None:
-    """Describe the metrics that were logged, if the agent accepts that. internal/series/annotation.go has the fields."""
-    if os.environ.get("WEIR_METRICS") and os.environ.get("WEIR_METRICS_FORMAT") == "2":
+    """Describe the metrics that were logged. internal/series/annotation.go has the fields."""
+    if os.environ.get("WEIR_METRICS"):
         _write("WEIR_METRICS", {"about": fields})
 
 

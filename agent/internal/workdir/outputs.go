@@ -180,11 +180,7 @@ func (m *Manager) Collect(ctx context.Context, spec *weirv1.TaskSpec, w *Dir) (m
 
 // outputStore returns the store for the outputs of a task.
 func (m *Manager) outputStore(spec *weirv1.TaskSpec, w *Dir) cas.Store {
-	objects := cas.New(scope.ForTask(m.Store, spec)).ReadingAs(w.User.Do)
-	if edition.Edition(spec.GetEdition()).Has(edition.FollowedLinks) {
-		return objects.FollowingLinks()
-	}
-	return objects
+	return cas.New(scope.ForTask(m.Store, spec)).ReadingAs(w.User.Do).FollowingLinks()
 }
 
 // putOutput stores the file or directory at the path or pattern of an output.
