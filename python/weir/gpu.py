@@ -14,7 +14,6 @@ import torch
 
 _VARIABLE = "WEIR_DEVICE"
 _WARNING = r".*(not have a deterministic implementation|non-deterministic algorithm)"
-_OWN_GPU_EDITION = 6
 
 is_configured = False
 """Whether `configure` has run. Settings that a script changes after that are its own choice."""
@@ -35,12 +34,7 @@ def device() -> torch.device:
     Raises:
         RuntimeError: The step has a GPU, but PyTorch cannot use it.
     """
-    return select(str(assigned() or "cpu"), keeps_tf32=is_managed())
-
-
-def is_managed() -> bool:
-    """Report whether this script's edition configures its GPU unasked, keeps a request for TF32, and restores tensors to the GPU."""
-    return int(os.environ.get("WEIR_EDITION", "0")) >= _OWN_GPU_EDITION
+    return select(str(assigned() or "cpu"), keeps_tf32=True)
 
 
 def assigned() -> torch.device | None:

@@ -337,8 +337,6 @@ class DistributedOptimizer(torch.optim.Optimizer):
             problem = "the cosine schedule has decayed to 0 in the first; set the schedule's 'steps', or"
         elif self._gang.stop < math.inf:
             problem = "successive halving needs the total number of steps at the start;"
-        elif not self._gang.extensible:
-            problem = "this run uses the training rules of an older release; upgrade the cluster, or"
         else:
             return
         raise RuntimeError(f"a second training loop began, but {problem} write one loop, such as opt.batches(loader, epochs=10)")

@@ -26,14 +26,19 @@ from weir.replica.window import Window
 # File descriptors in a replicate step: responses from the worker, requests to it, and the shared memory.
 RESPONSES, REQUESTS, MEMORY = 3, 4, 5
 AVERAGE_RATE = 0.1  # The servers move a running average by this fraction of the mean distance that the replicas send.
+# These two editions changed the layout of the parameter vector, which a job needs to resume from its checkpoint.
 CONTROL_EDITION = 3
-EXTEND_EDITION = 4
 SUMS_EDITION = 6
 LOST_STATE_EDITION = 9
 ONE_OPTIMIZER = (
     "use one optimizer with several parameter groups, or run the script with DistributedDataParallel as a gang "
     "(a command step with 'processes'; see docs/guides/distributed-scripts.md)"
 )
+
+
+def has_edition(edition: int) -> bool:
+    """Report whether the run of a replicate step has at least an edition."""
+    return int(os.environ.get("WEIR_EDITION", "0")) >= edition
 
 
 @dataclass(frozen=True)
@@ -66,7 +71,6 @@ class Gang:
     loading = 0.0  # seconds that the current step has waited for its batch
     indices: Sequence[int] = ()  # the indices of the current step's records in their dataset, if Weir inspects that step
     controls = True  # whether step accepts a control message; false in editions 1 and 2
-    extensible = True  # whether extend may be called; false before edition 4
     sums = True  # whether a step's control may have the field summed; false before edition 6
     tracks_loss = False  # whether the stored state records what a restart would lose; false before edition 9
     refuses_loss = False  # whether the loop must stop after a restore that has lost state
@@ -149,10 +153,9 @@ class ClusterGang(Gang):
 
     def __init__(self) -> None:
         self.rank, self.size, self.version = int(os.environ["WEIR_RANK"]), int(os.environ["WEIR_WORLD_SIZE"]), 0
-        edition = int(os.environ.get("WEIR_EDITION", "0"))
-        self.controls, self.extensible = edition >= CONTROL_EDITION, edition >= EXTEND_EDITION
-        self.sums = edition >= SUMS_EDITION
-        self.tracks_loss = edition >= LOST_STATE_EDITION
+        self.controls = has_edition(CONTROL_EDITION)
+        self.sums = has_edition(SUMS_EDITION)
+        self.tracks_loss = has_edition(LOST_STATE_EDITION)
         self.refuses_loss = lost.is_refused() and "WEIR_DEBUGGER" not in os.environ
         self._files = OpenFiles(json.loads(os.environ["WEIR_FILES"])) if "WEIR_FILES" in os.environ else None
         self._memory = self._connect()

@@ -121,7 +121,6 @@ class DescribeRequest(_Class, Data):
     base: NotRequired[BaseRegion]
     device: NotRequired[str]
     keeps_tf32: NotRequired[bool]
-    lazy_from_data: NotRequired[bool]
     scaled: NotRequired[bool]  # whether normalization changes any feature
     towers: NotRequired[Towers]
     processing: NotRequired[bool]

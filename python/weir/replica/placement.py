@@ -15,7 +15,7 @@ from weir.replica.notes import Notes
 def check(gang: Gang, parameters: Sequence[torch.Tensor], notes: Notes) -> None:
     """Measure the numerics class, and refuse to train on the CPU if the step has reserved a GPU."""
     assigned = gpu.assigned()
-    if assigned is not None and gpu.is_managed() and not gpu.is_configured:  # The script has not called weir.device().
+    if assigned is not None and not gpu.is_configured:  # The script has not called weir.device().
         gpu.configure(keeps_tf32=True)
     if isinstance(gang, ClusterGang):
         gang.probe = probe.measure(parameters[0].device)
@@ -27,7 +27,7 @@ def check(gang: Gang, parameters: Sequence[torch.Tensor], notes: Notes) -> None:
             "resources.gpus: the step has a GPU, but the parameters are not on it; "
             "move the model and its inputs with .to(weir.device()), or remove 'gpus' to train on the CPU"
         )
-    gang.numerics = gpu.numerics(assigned, keeps_tf32=gpu.is_managed())
+    gang.numerics = gpu.numerics(assigned, keeps_tf32=True)
     used = {parameter.device for parameter in parameters if parameter.is_cuda}
     if used <= {assigned}:
         gang.gpu_usage = gpu.usage

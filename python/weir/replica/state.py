@@ -14,6 +14,7 @@ import numpy as np
 import torch
 
 from weir import gpu
+from weir._task.gang import SUMS_EDITION, has_edition
 from weir._task.optimizers import Values
 from weir.replica.pool import Pool
 
@@ -256,7 +257,7 @@ class _Pickler(pickle.Pickler):
     def reducer_override(self, item: Any) -> Any:
         if not isinstance(item, torch.Tensor):
             return NotImplemented
-        if item.is_cuda and gpu.is_managed():
+        if item.is_cuda and has_edition(SUMS_EDITION):  # The size of the pickle determines the layout of the parameter vector.
             return _on_gpu, (_Call(*self._reduce_to_cpu(item)),)
         return self._reduce_to_cpu(item)
 

@@ -151,13 +151,12 @@ class TrainedModule(UserModule):
             if self.prepares:
                 raise UserError("a module with a prepare method cannot have lazy layers; give each layer its input size")
             with torch.no_grad():  # Lazy layers infer their sizes from the first batch.
-                if request.get("lazy_from_data"):
-                    self.module.eval()  # This batch must not update running averages.
+                self.module.eval()  # This batch must not update running averages.
                 features, *embedded = lazy_inputs(request, self.sample, self.embeddings)
                 try:
                     run_forward(self.module, features, embedded)
                 except Exception as error:
-                    if request.get("lazy_from_data") and (note := find_truncation(self.module, request, [features, *embedded]).message):
+                    if note := find_truncation(self.module, request, [features, *embedded]).message:
                         raise UserError(f"{brief(error)}; {note}") from error
                     raise
 

@@ -46,15 +46,8 @@ class Sample:
 
 def lazy_inputs(request: messages.DescribeRequest, sample: Sample | None, embeddings: Mapping[str, Embedding]) -> list[Any]:
     """Return the inputs from which lazy layers infer their sizes."""
-    generator = torch.Generator().manual_seed(1)
-    features: torch.Tensor | Records
-    if not request.get("lazy_from_data"):  # Before edition 3, the initial running averages depend on these values.
-        features = torch.randn(_MIN_RECORDS, request["features"], generator=generator)
-    elif sample is None:
-        features = torch.zeros(_MIN_RECORDS, request["features"])
-    else:
-        features = sample.features[:_MIN_RECORDS].clone()
-    return _with_embeddings(features, embeddings, generator)
+    features = torch.zeros(_MIN_RECORDS, request["features"]) if sample is None else sample.features[:_MIN_RECORDS].clone()
+    return _with_embeddings(features, embeddings, torch.Generator().manual_seed(1))
 
 
 def _with_embeddings(features: torch.Tensor | Records, embeddings: Mapping[str, Embedding], generator: torch.Generator) -> list[Any]:
