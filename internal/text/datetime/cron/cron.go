@@ -7,6 +7,12 @@
 //   - A schedule whose hour field starts with "*" follows elapsed time: */10 * * * * fires every ten minutes, including
 //     during the repeated hour.
 //
+// Stored schedules must keep their firing times, and no library computes the same ones:
+//   - robfig/cron, hashicorp/cronexpr and adhocore/gronx omit a skipped time, and netresearch/go-cron shifts it by the
+//     length of the gap. All but gronx return a repeated time twice.
+//   - Their parsers alone do not fit either. As in Vixie cron, "0 0 13 * 5" needs either day to match, and "0 0 */2 * 1" needs
+//     both. Only gronx makes that distinction, but it rejects "fri-sun".
+//
 // The package is pure: no function reads the clock. Start with Parse.
 package cron
 
