@@ -5,7 +5,8 @@
 // Earlier formats store the same phrases as English sentences. Code.Find reads both, so that no other package depends on
 // a wording.
 //
-// Failure reasons and validation errors are plain text in every format. To reword one, add an entry to table.go.
+// Failure reasons and validation errors are plain text in every format. Write a new one as users should see it. The text of
+// a released one cannot change at its source, which also replays the logs of its release; reword it by an entry in table.go.
 //
 // The package is pure and safe for concurrent use.
 package wording
