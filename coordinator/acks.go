@@ -41,8 +41,7 @@ func (a *acknowledgments) withhold(number uint64, isReady func(m *state.Machine)
 }
 
 // take returns the acknowledgments that have become due. A report that follows a withheld report is acknowledged
-// individually. Tasks of release 1.0.0 and earlier ignore individual acknowledgments, so a cumulative one follows as soon
-// as possible.
+// individually.
 func (a *acknowledgments) take(m *state.Machine) (orders []*weirv1.TaskOrder) {
 	var withheld []openReport
 	for _, r := range a.open {

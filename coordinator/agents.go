@@ -5,9 +5,7 @@ import (
 	"errors"
 	"io"
 	"maps"
-	"path"
 	"slices"
-	"sync"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -20,7 +18,6 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/secrets"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/proc"
-	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -52,13 +49,15 @@ func (s *nodeService) Connect(stream weirv1.NodeService_ConnectServer) error {
 	if certName := auth.CallOf(ctx).Node; certName != "" && certName != node.Name {
 		return status.Errorf(codes.PermissionDenied, "the certificate belongs to node %s, not to node %s", certName, node.Name)
 	}
+	if isOldNode(node) {
+		return t.refuseOldNode(node.Name)
+	}
 	conn, err := t.liveness.Heartbeats().Connect(node.Name, cancel)
 	if err != nil {
 		return err
 	}
 	defer t.liveness.Heartbeats().Disconnect(node.Name, conn)
 	t.liveness.Heartbeats().SetConnInfo(conn, portmux.FromContext(ctx))
-	t.View(func(m *state.Machine) { t.legacyPorts.record(m, node.Name) })
 	confirmed, err := t.registerNode(ctx, hello.GetHello())
 	if err != nil {
 		return err
@@ -72,12 +71,8 @@ func (s *nodeService) Connect(stream weirv1.NodeService_ConnectServer) error {
 		fileQueries, unregister = t.files.Register(node.Name)
 		defer unregister()
 	}
-	var diagnostics <-chan *weirv1.Examination
-	if hello.GetHello().GetExamines() {
-		var unregister func()
-		diagnostics, unregister = t.diagnostics.Register(node.Name)
-		defer unregister()
-	}
+	diagnostics, unregisterDiagnostics := t.diagnostics.Register(node.Name)
+	defer unregisterDiagnostics()
 	var faults <-chan *weirv1.CommandFault
 	if hello.GetHello().GetInjectsFaults() {
 		var unregister func()
@@ -85,9 +80,7 @@ func (s *nodeService) Connect(stream weirv1.NodeService_ConnectServer) error {
 		defer unregister()
 	}
 	var survivingTasks []string // tasks that outlive the agent
-	orders := &agentOrders{
-		leaderState: t, node: node.Name, incremental: hello.GetHello().GetTakesChanges(), canResize: hello.GetHello().GetResizes(), confirmed: confirmed,
-	}
+	orders := &agentOrders{leaderState: t, node: node.Name, canResize: hello.GetHello().GetResizes(), confirmed: confirmed}
 	routes := &routeReader{leaderState: t, hasGateway: hello.GetHello().GetGateway() != ""}
 	var gateway *routesync.Gateway
 	if routes.hasGateway {
@@ -150,7 +143,7 @@ func (s *nodeService) Connect(stream weirv1.NodeService_ConnectServer) error {
 					return err
 				}
 			}
-			if next.message.GetStopping() && t.Has(rules.Spot) {
+			if next.message.GetStopping() {
 				change := &weirv1.NodeChange{Node: node.Name, Stopping: true}
 				if err := t.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_ChangeNode{ChangeNode: change}}); err != nil {
 					return err
@@ -202,8 +195,6 @@ func recordGatewayReport(gateway *routesync.Gateway, report *weirv1.NodeReport) 
 type agentOrders struct {
 	*leaderState
 	node string
-	// incremental is false for agents of the first release, which need the full task list on every change.
-	incremental bool
 	// canResize is set if the agent can resize running tasks. sizes holds the sizes last sent, by task.
 	canResize bool
 	sizes     map[string]*weirv1.Resources
@@ -223,7 +214,7 @@ type agentOrders struct {
 // state may have changed. An agent never rereads the spec of a task that it has started, so tasks are compared by id
 // only.
 func (o *agentOrders) next() (order *weirv1.NodeOrder, changed <-chan struct{}) {
-	order = &weirv1.NodeOrder{Confirmed: o.confirmed, OnlyChanges: o.incremental && o.sent != nil}
+	order = &weirv1.NodeOrder{Confirmed: o.confirmed, OnlyChanges: o.sent != nil}
 	var withSecrets []stateview.Task
 	desired := make(map[string]bool)
 	changed = o.Watch(fsm.NodeTopic(o.node), func(m *state.Machine) {
@@ -243,13 +234,7 @@ func (o *agentOrders) next() (order *weirv1.NodeOrder, changed <-chan struct{}) 
 				order.Unwished = append(order.Unwished, id)
 			}
 		}
-		if o.sent != nil && len(added)+len(order.Unwished) == 0 && (order.OnlyChanges || len(order.Confirmed) == 0) {
-			return // The task list is unchanged. A non-incremental order with confirmations must still carry all of it.
-		}
-		if order.OnlyChanges {
-			ids = added
-		}
-		for _, id := range ids {
+		for _, id := range added {
 			if task, err := stateview.TaskOf(m, id); err == nil {
 				switch task.Spec.Role { // Other tasks receive their scope when they join.
 				case weirv1.Role_ROLE_COMMAND:
@@ -275,7 +260,6 @@ func (o *agentOrders) next() (order *weirv1.NodeOrder, changed <-chan struct{}) 
 		if spec.Role != weirv1.Role_ROLE_COMMAND {
 			spec.Token = keyring.TaskToken(o.Keyring().Current(), spec.TaskId)
 		}
-		spec.LegacyPort = o.legacyPorts.lookup(o.node, spec.TaskId)
 		if spec.Job != nil {
 			secrets.AddJobKeys(o.Term, spec.TaskId, spec.Job)
 		}
@@ -359,19 +343,9 @@ func batchStatuses(r recvResult[*weirv1.NodeReport], reports <-chan recvResult[*
 // registerNode reconciles the state with an agent's hello. Running tasks that the agent does not list are marked lost.
 // It returns the ended tasks that the agent may forget.
 func (l *leaderState) registerNode(ctx context.Context, hello *weirv1.NodeHello) (confirmed []string, err error) {
-	hello.Node.Stopped = hello.Node.Stopped && l.Has(rules.NodesReturn)
-	if l.Has(rules.Pools) {
-		hello.Node.Gateway = hello.Gateway
-	}
-	if l.Has(rules.NodeHealth) {
-		hello.Node.Fault = hello.Fault
-	}
-	hello.Node.StoppingSince = nil
-	if hello.Stopping && l.Has(rules.Spot) {
+	hello.Node.Gateway, hello.Node.Fault, hello.Node.StoppingSince = hello.Gateway, hello.Fault, nil
+	if hello.Stopping {
 		hello.Node.StoppingSince = timestamppb.Now()
-	}
-	if !l.Has(rules.Engines) {
-		hello.Node.Engine, hello.Node.Largest = "", nil
 	}
 	joinEntry := &weirv1.Entry{Command: &weirv1.Entry_NodeJoined{NodeJoined: hello.Node}}
 	if err := l.Commit(ctx, joinEntry); err != nil {
@@ -402,7 +376,7 @@ func (l *leaderState) recordHealth(ctx context.Context, node string, health *wei
 	}
 	health.FailedGpus = nil // They have their own entries.
 	changed := false
-	l.View(func(m *state.Machine) { changed = m.Has(rules.NodeHealth) && !m.HasFault(node, health.GetFault()) })
+	l.View(func(m *state.Machine) { changed = !m.HasFault(node, health.GetFault()) })
 	if !changed {
 		return nil
 	}
@@ -416,9 +390,6 @@ func (l *leaderState) recordHealth(ctx context.Context, node string, health *wei
 
 // withholdFailedGPUs withholds the GPUs that have failed the probe of a node's agent.
 func (l *leaderState) withholdFailedGPUs(ctx context.Context, node string, failed []*weirv1.WithheldGpu) error {
-	if !l.Has(rules.FailedGPUs) {
-		return nil
-	}
 	for _, gpu := range failed {
 		l.Logger().Warn("GPU failed its probe", "node", node, "gpu", gpu.Id, "reason", gpu.Reason)
 		change := &weirv1.NodeChange{Node: node, WithholdGpu: gpu}
@@ -451,35 +422,4 @@ func (o *agentOrders) jobUpdates(all []stateview.JobOrder, now time.Time) (updat
 		}
 	}
 	return updates
-}
-
-// legacyPorts remembers at which ports the replicas of the first release served, so that their successors on the same
-// node get the same ports. The leader's memory is enough: the replicated state has a port until the successor is placed,
-// and the upgraded agent stores it when it starts the successor. The zero value is ready for use.
-type legacyPorts struct {
-	mu    sync.Mutex // guards ports
-	ports map[legacySlot]uint32
-}
-
-// legacySlot is a replica on a node; replica is its task id without the incarnation.
-type legacySlot struct{ node, replica string }
-
-// record saves the legacy ports of a node. It must be called before registerNode, which can cause successors to be
-// placed.
-func (l *legacyPorts) record(m *state.Machine, node string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for task, port := range m.LegacyPorts(node) {
-		if l.ports == nil {
-			l.ports = make(map[legacySlot]uint32)
-		}
-		l.ports[legacySlot{node, path.Dir(task)}] = port
-	}
-}
-
-// lookup returns the legacy port of a task on a node, or 0 if it has none.
-func (l *legacyPorts) lookup(node, task string) uint32 {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.ports[legacySlot{node, path.Dir(task)}]
 }

@@ -17,8 +17,7 @@ import (
 	"github.com/weir-ml/weir/internal/state"
 )
 
-// A current agent receives incremental updates. An agent of the first release must always receive the full list,
-// because it stops every task that is not listed.
+// An agent receives the full list of its tasks once, and then only changes.
 func TestAgentOrdersAreIncrementalOrFull(t *testing.T) {
 	s := fsm.New(changefeed.New(), nil)
 	index := uint64(0)
@@ -53,8 +52,7 @@ func TestAgentOrdersAreIncrementalOrFull(t *testing.T) {
 		}}})
 	}
 	l := &leaderState{Term: leader.New(t.Context(), leader.Config{}, leader.Deps{Store: s, Keyring: keyring.New("s")})}
-	current := &agentOrders{leaderState: l, node: "n", incremental: true}
-	legacy := &agentOrders{leaderState: l, node: "n"}
+	current := &agentOrders{leaderState: l, node: "n"}
 	describe := func(o *agentOrders) string {
 		order, _ := o.next()
 		if order == nil {
@@ -68,26 +66,20 @@ func TestAgentOrdersAreIncrementalOrFull(t *testing.T) {
 		return fmt.Sprint(runs, len(order.Unwished), order.OnlyChanges, order.Confirmed)
 	}
 	for _, test := range []struct {
-		name            string
-		event           func()
-		current, legacy string
+		name    string
+		event   func()
+		current string
 	}{
-		{"the first order is a full list, even if empty", func() {}, "[] 0 false []", "[] 0 false []"},
-		{"no change sends nothing", func() {}, "nothing", "nothing"},
-		{"two tasks", func() { startRun("A"); startRun("B") }, "[A B] 0 true []", "[A B] 0 false []"},
-		{"a third task", func() { startRun("C") }, "[C] 0 true []", "[A B C] 0 false []"},
-		{"a task has ended", func() { end("B") }, "[] 1 true []", "[A C] 1 false []"},
-		{
-			"an exit is confirmed", func() { current.confirmed, legacy.confirmed = []string{"b"}, []string{"b"} },
-			"[] 0 true [b]", "[A C] 0 false [b]",
-		},
+		{"the first order is a full list, even if empty", func() {}, "[] 0 false []"},
+		{"no change sends nothing", func() {}, "nothing"},
+		{"two tasks", func() { startRun("A"); startRun("B") }, "[A B] 0 true []"},
+		{"a third task", func() { startRun("C") }, "[C] 0 true []"},
+		{"a task has ended", func() { end("B") }, "[] 1 true []"},
+		{"an exit is confirmed", func() { current.confirmed = []string{"b"} }, "[] 0 true [b]"},
 	} {
 		test.event()
 		if got := describe(current); got != test.current {
 			t.Errorf("%s: %s, want %s", test.name, got, test.current)
-		}
-		if got := describe(legacy); got != test.legacy {
-			t.Errorf("%s, agent of the first release: got %s, want %s", test.name, got, test.legacy)
 		}
 	}
 }

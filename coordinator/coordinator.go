@@ -21,7 +21,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
@@ -204,7 +203,6 @@ type Coordinator struct {
 	admission    *auth.Admission
 	health       *health.Server
 	metrics      *metrics.Metrics
-	runTracker   retention.RunTracker
 	seriesCache  *series.Cache  // metrics of steps
 	historyCache *history.Store // metrics that programs log
 	runs         *runs.Archive  // opened by Run
@@ -219,7 +217,8 @@ type Coordinator struct {
 	hasLed          atomic.Bool            // see adoptStore
 	storeEvidence   storeEvidence
 
-	behindArchive atomic.Pointer[logarchive.BehindError] // see resignIfBehind
+	behindArchive atomic.Pointer[logarchive.BehindError]  // see resignIfBehind
+	oldMember     atomic.Pointer[control.OldReleaseError] // see prepareState
 
 	readers sync.WaitGroup // stream readers started by receive
 
@@ -363,7 +362,6 @@ func (c *Coordinator) run(ctx context.Context) error {
 	group.Go(func() error { c.replica.Run(ctx); return nil })
 	group.Go(func() error { c.yieldWhileStoreFails(ctx); return nil })
 	group.Go(func() error { return c.node.Run(ctx) })
-	group.Go(func() error { c.runTracker.Run(ctx, c.store); return nil })
 	group.Go(func() error { c.syncRunIndex(ctx); return nil })
 	group.Go(func() error { return c.certs.Run(ctx) })
 	group.Go(func() error { return c.watchSecretRotation(ctx) })
@@ -551,11 +549,6 @@ func (c *Coordinator) Guard() *telemetry.Guard {
 		}
 		return identity.Caller.RequireClusterRole(rbac.Viewer)
 	}}
-}
-
-// ServerAddr implements raft.ServerAddressProvider. Raft addresses peers by id, so it returns id.
-func (c *Coordinator) ServerAddr(id raft.ServerID) (raft.ServerAddress, error) {
-	return raft.ServerAddress(id), nil
 }
 
 // RotationFile is the file in a coordinator's directory that has the value of weirv1.EnterResponse.rotation.

@@ -47,6 +47,9 @@ func (c *Coordinator) refusal(caller auth.Identity, method string) error {
 	if behind := c.behindArchive.Load(); behind != nil && isInteractive {
 		return status.Error(codes.FailedPrecondition, behind.Error())
 	}
+	if old := c.oldMember.Load(); old != nil && isInteractive {
+		return old
+	}
 	return c.notLeader()
 }
 
@@ -54,6 +57,9 @@ func (c *Coordinator) refusal(caller auth.Identity, method string) error {
 func (c *Coordinator) notLeader() error {
 	if behind := c.behindArchive.Load(); behind != nil {
 		return consensus.Redirect(behind.Error(), "")
+	}
+	if old := c.oldMember.Load(); old != nil {
+		return consensus.Redirect(old.Error(), "")
 	}
 	return c.node.NotLeaderError(c.currentTerm() != nil)
 }

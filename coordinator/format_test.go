@@ -40,7 +40,7 @@ func TestFormatIsRaisedOnceAllCoordinatorsSupportIt(t *testing.T) {
 		p.start("b", 1)
 		_, leader := p.submit(ctx)
 		<-time.After(10 * time.Second) // virtual time; c is down and might run an older release
-		if leader.store.Format() != 1 {
+		if leader.store.Format() != state.OldestFormat {
 			t.Fatalf("format %d is in force although c has not confirmed it", leader.store.Format())
 		}
 		p.start("c", 1)
@@ -68,7 +68,7 @@ func TestOlderReleaseMayNotJoin(t *testing.T) {
 		service := newControlService()
 		call := auth.WithCall(context.WithValue(ctx, leaderStateKey{}, leader.currentLeader()), auth.Call{Term: leader.currentTerm()})
 		_, err := service.JoinCluster(call, &weirv1.JoinClusterRequest{
-			Newcomer: true, Coordinator: &weirv1.Coordinator{Id: "d", Address: "d:1", RaftAddress: "d:2"},
+			Newcomer: true, Format: state.Format - 1, Coordinator: &weirv1.Coordinator{Id: "d", Address: "d:1", RaftAddress: "d:2"},
 		})
 		if status.Code(err) != codes.FailedPrecondition {
 			t.Errorf("got %v", err)

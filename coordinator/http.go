@@ -55,7 +55,7 @@ func (c *Coordinator) serveHTTP(ctx context.Context, listener net.Listener) erro
 		}
 	}
 	client, err := control.New(control.Config{
-		Addresses: append(addresses, c.cfg.Join...), Keys: c.certs.AnonymousKeys, AllowPlaintext: c.node.MayHaveOlderPeers, Dial: c.network.Dial,
+		Addresses: append(addresses, c.cfg.Join...), Keys: c.certs.AnonymousKeys, Dial: c.network.Dial,
 	})
 	if err != nil {
 		return err

@@ -22,6 +22,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/security/vault"
 	"github.com/weir-ml/weir/internal/slurm"
@@ -111,6 +112,7 @@ func TestJobsOfTeams(t *testing.T) {
 		report(&weirv1.NodeReport{Report: &weirv1.NodeReport_Hello{Hello: &weirv1.NodeHello{
 			TakesChanges: true, Node: &weirv1.Node{
 				Name: "n1", Capacity: &weirv1.Resources{CpuMillis: 1000, MemoryBytes: 8 << 30}, Labels: map[string]string{slurm.JobsLabel: "yes"},
+				Edition: uint32(edition.Newest),
 			},
 		}}})
 		var order *weirv1.NodeOrder

@@ -70,7 +70,7 @@ type leaderState struct {
 	diagnostics    *broker.Diagnostics
 	faults         *broker.FaultInjector
 	utilization    *utilization.Recorder
-	legacyPorts    legacyPorts
+	refusedNodes   sync.Map               // see refuseOldNode
 	storeMark      atomic.Pointer[string] // see writeMarker
 
 	runService        *runs.Service
@@ -103,13 +103,8 @@ func (c *Coordinator) runTerm(ctx context.Context) {
 	l.Term = leader.New(ctx, c.leaderConfig(), deps)
 	l.resign = func() { cancel(consensus.ErrTermEnded); c.setLeading(nil) }
 	l.leadership = c.node.NewLeadership(l.resign, l.ReconnectStreams)
-	for ctx.Err() == nil {
-		err := l.leadership.RecordMembers(ctx)
-		if err == nil {
-			break
-		}
-		c.logger.Info("cluster membership not recorded yet", "error", err)
-		wait.Until(ctx, nil, time.Now().Add(consensus.RetryInterval))
+	if c.prepareState(ctx, l); ctx.Err() != nil {
+		return
 	}
 	loops := c.assemble(l) // Leases start here, so this follows the wait above.
 
@@ -159,7 +154,7 @@ func (c *Coordinator) assemble(l *leaderState) (loops []func(context.Context)) {
 	dismissals := dismissal.NewStore(t.Blobs())
 	queue := scheduler.New(t, c.store, l.liveness, l.progress, l.blockedReasons, c.metrics, l.utilization)
 	tracker := tracking.New(t, l.finder, c.historyCache, c.feed)
-	retentionManager := retention.New(t, c.store, l.finder, &c.runTracker)
+	retentionManager := retention.New(t, c.store, l.finder)
 	rotator := secrets.NewRotator(t, c.store, c.certs, l.liveness)
 
 	api := newControlService()

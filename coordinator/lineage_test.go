@@ -10,7 +10,7 @@ import (
 )
 
 func TestSharedDataListsOnlyOwnRuns(t *testing.T) {
-	withRoles(t, 0, func(t *testing.T, f *rolesFixture) {
+	withRoles(t, func(t *testing.T, f *rolesFixture) {
 		f.check(f.root.ChangeTeam(f.ctx, &weirv1.ChangeTeamRequest{Team: "speech"}))
 		owner, guest := f.user("vera", "vision", rbac.Admin), f.user("sam", "speech", rbac.Admin)
 		f.check(owner.AddVersion(f.ctx, &weirv1.AddVersionRequest{Version: &weirv1.NamedVersion{Kind: "data", Name: "clicks", Value: `"/clicks.csv"`}}))

@@ -17,7 +17,7 @@ func specWith(steps string) string {
 }
 
 func TestUnknownTeamIsRefused(t *testing.T) {
-	withRoles(t, 0, func(t *testing.T, f *rolesFixture) {
+	withRoles(t, func(t *testing.T, f *rolesFixture) {
 		admin, member := f.user("ada", rbac.Cluster, rbac.Admin), f.user("lea", "vision", rbac.Submitter)
 		outsider := f.user("olga", rbac.DefaultTeam, rbac.Admin)
 		for name, c := range map[string]struct {
@@ -55,7 +55,7 @@ func TestUnknownTeamIsRefused(t *testing.T) {
 }
 
 func TestNewClusterRestrictsCrossTeamPreemption(t *testing.T) {
-	withRoles(t, 0, func(t *testing.T, f *rolesFixture) {
+	withRoles(t, func(t *testing.T, f *rolesFixture) {
 		f.check(f.root.SetQueueSettings(f.ctx, &weirv1.SetQueueSettingsRequest{Settings: &weirv1.QueueSettings{NoBackfill: true}}))
 		shares, err := f.root.ShowShares(f.ctx, &weirv1.ShowSharesRequest{})
 		if err != nil || shares.Settings.CrossTeamPreemption != weirv1.CrossTeamPreemption_CROSS_TEAM_PREEMPTION_RESTRICTED {
@@ -64,17 +64,8 @@ func TestNewClusterRestrictsCrossTeamPreemption(t *testing.T) {
 	})
 }
 
-func TestCrossTeamPreemptionCannotBeSetInFormat5(t *testing.T) {
-	withRoles(t, 5, func(t *testing.T, f *rolesFixture) {
-		settings := &weirv1.QueueSettings{CrossTeamPreemption: weirv1.CrossTeamPreemption_CROSS_TEAM_PREEMPTION_RESTRICTED}
-		if _, err := f.root.SetQueueSettings(f.ctx, &weirv1.SetQueueSettingsRequest{Settings: settings}); status.Code(err) != codes.FailedPrecondition {
-			t.Errorf("an older leader would ignore the setting, but the call returns %v", err)
-		}
-	})
-}
-
 func TestRolesBelowTheRequiredOneAreDenied(t *testing.T) {
-	withRoles(t, 0, func(t *testing.T, f *rolesFixture) {
+	withRoles(t, func(t *testing.T, f *rolesFixture) {
 		submitter, teamAdmin := f.user("lea", "vision", rbac.Submitter), f.user("tom", "vision", rbac.Admin)
 		_, err := submitter.SubmitRun(f.ctx, &weirv1.SubmitRunRequest{
 			Spec: specWith("{inner: {workflow: inner.yaml}}"), Workflows: map[string]string{"inner.yaml": specWith(deploySteps)},

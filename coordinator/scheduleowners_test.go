@@ -15,6 +15,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/internal/state"
 )
 
 // rolesFixture is a control plane with the team vision, for tests that call it as several users.
@@ -25,9 +26,8 @@ type rolesFixture struct {
 	root weirv1.ControlClient
 }
 
-// withRoles runs a test on virtual time. With a format, the third coordinator is not started, so the cluster stays in
-// that format until the test starts it.
-func withRoles(t *testing.T, format uint32, test func(t *testing.T, f *rolesFixture)) {
+// withRoles runs a test on virtual time.
+func withRoles(t *testing.T, test func(t *testing.T, f *rolesFixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
@@ -35,15 +35,9 @@ func withRoles(t *testing.T, format uint32, test func(t *testing.T, f *rolesFixt
 		defer f.stopAll()
 		f.start("a", 1)
 		f.start("b", 1)
-		if format == 0 {
-			f.start("c", 1)
-		}
+		f.start("c", 1)
 		_, leader := f.submit(ctx)
-		if format == 0 {
-			f.check(nil, awaitFormat(ctx, leader))
-		} else {
-			f.check(nil, leader.currentLeader().leadership.CommitFormat(ctx, format, leader.store.Coordinators()))
-		}
+		f.check(nil, awaitFormat(ctx, leader))
 		f.root = f.dial("s", "operations")
 		f.check(f.root.ChangeTeam(ctx, &weirv1.ChangeTeamRequest{Team: "vision"}))
 		test(t, f)
@@ -97,7 +91,7 @@ func (f *rolesFixture) takeOver(client weirv1.ControlClient, name string) error 
 }
 
 func TestSchedulesOfARemovedUserWaitForATakeover(t *testing.T) {
-	withRoles(t, 0, func(t *testing.T, f *rolesFixture) {
+	withRoles(t, func(t *testing.T, f *rolesFixture) {
 		lea, colleague := f.user("lea", "vision", rbac.Operator), f.user("max", "vision", rbac.Submitter)
 		f.addSchedule(lea, "nightly", commandSteps)
 		f.addSchedule(lea, "release", deploySteps)
@@ -146,19 +140,29 @@ func TestSchedulesOfARemovedUserWaitForATakeover(t *testing.T) {
 }
 
 func TestUpgradeSuspendsSchedulesOfUsersRemovedEarlier(t *testing.T) {
-	withRoles(t, 5, func(t *testing.T, f *rolesFixture) {
+	withRoles(t, func(t *testing.T, f *rolesFixture) {
 		f.addSchedule(f.user("lea", "vision", rbac.Submitter), "removed", commandSteps)
 		f.addSchedule(f.user("kim", "vision", rbac.Submitter), "demoted", commandSteps)
 		f.addSchedule(f.user("max", "vision", rbac.Submitter), "member", commandSteps)
 		f.addSchedule(f.root, "secret", commandSteps)
+		_, leader := f.submit(f.ctx)
+		leader.store.Exclusive(func(m *state.Machine) { // Before format 6, a schedule had no authority.
+			for _, s := range m.VisibleSchedules() {
+				s.Authority = nil
+			}
+		})
 		f.check(f.root.RemovePerson(f.ctx, &weirv1.RemovePersonRequest{Person: "lea"}))
 		f.check(f.root.ChangeTeam(f.ctx, &weirv1.ChangeTeamRequest{Team: "vision", Member: "kim", Right: weirv1.Right_RIGHT_VIEWER}))
 		if s := f.schedule("removed"); s.Authority != nil || s.Suspended != "" {
-			t.Fatalf("in format 5: %v", s)
+			t.Fatalf("before the restart: %v", s)
 		}
 
-		f.start("c", 1)
-		f.check(nil, awaitFormat(f.ctx, f.running["c"]))
+		f.check(nil, leader.node.Raft().Snapshot().Error())
+		f.stopAll()
+		for id := range f.storage {
+			f.storage[id].Snapshots = f.storage[leader.cfg.ID].Snapshots
+			f.start(id, 1)
+		}
 		time.Sleep(time.Minute) // Virtual time, in which every active schedule fires.
 		for name, suspended := range map[string]bool{"removed": true, "demoted": true, "member": false, "secret": false} {
 			if s := f.schedule(name); (s.Suspended != "") != suspended || (s.RunNumber == 0) != suspended {

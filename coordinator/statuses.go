@@ -8,11 +8,9 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/liveness"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/proc"
-	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/taskid"
 )
 
@@ -25,19 +23,17 @@ func (l *leaderState) recordStatuses(ctx context.Context, statuses []*weirv1.Tas
 	defer cancel()
 	for _, s := range statuses {
 		l.takeProgress(s)
-		if !l.Has(rules.ScriptResults) {
-			s.Metrics = nil
-		} else if s.State != weirv1.TaskState_TASK_STATE_RUNNING {
+		if s.State != weirv1.TaskState_TASK_STATE_RUNNING {
 			l.addLoggedMetrics(readCtx, s)
 		}
 		series.LimitLast(s.Metrics)
-		if !l.Has(rules.Experiments) || cas.CheckDigest(s.Hyperparameters) != nil {
+		if cas.CheckDigest(s.Hyperparameters) != nil {
 			s.Hyperparameters = ""
 		}
 		l.addLastStep(s)
 		maps.DeleteFunc(s.MetricSummaries, func(name string, _ *weirv1.MetricSummary) bool {
 			_, hasValue := s.Metrics[name]
-			return !hasValue || !l.Has(rules.SavedScores)
+			return !hasValue
 		})
 	}
 	return liveness.RecordStatuses(ctx, l.Term, statuses...)
@@ -67,7 +63,7 @@ func (l *leaderState) takeProgress(s *weirv1.TaskStatus) {
 // rollback replaces their points.
 func (l *leaderState) addLastStep(s *weirv1.TaskStatus) {
 	id, err := taskid.Parse(s.TaskId)
-	if err != nil || id.Role == weirv1.Role_ROLE_COMMAND || s.State != weirv1.TaskState_TASK_STATE_LOST || s.Exit == nil || !l.Has(rules.Experiments) {
+	if err != nil || id.Role == weirv1.Role_ROLE_COMMAND || s.State != weirv1.TaskState_TASK_STATE_LOST || s.Exit == nil {
 		return
 	}
 	isTraining := false
@@ -88,11 +84,8 @@ func (l *leaderState) addLoggedMetrics(ctx context.Context, s *weirv1.TaskStatus
 	if err != nil || id.Role != weirv1.Role_ROLE_COMMAND || id.Index > 0 {
 		return
 	}
-	hasLogged, hasSummaries := false, false
-	l.View(func(m *state.Machine) {
-		run := m.RunByID(id.Run)
-		hasLogged, hasSummaries = run.GetLogged() != nil, edition.Edition(run.GetEdition()).Has(edition.SavedScores)
-	})
+	hasLogged := false
+	l.View(func(m *state.Machine) { hasLogged = m.RunByID(id.Run).GetLogged() != nil })
 	if !hasLogged {
 		return
 	}
@@ -103,8 +96,6 @@ func (l *leaderState) addLoggedMetrics(ctx context.Context, s *weirv1.TaskStatus
 	}
 	maps.Copy(logged, s.Metrics)
 	s.Metrics = logged
-	if hasSummaries {
-		maps.Copy(summaries, s.MetricSummaries)
-		s.MetricSummaries = summaries
-	}
+	maps.Copy(summaries, s.MetricSummaries)
+	s.MetricSummaries = summaries
 }

@@ -27,8 +27,8 @@ func (c *Coordinator) clusterID() string {
 }
 
 // adoptStore implements identity.Owner.Adopt. Only the leader marks a store, because a follower that replays its log
-// passes through states that refer to nothing in the store. A follower may use an unmarked store, since a leader of
-// release 1.0.0 never marks it. The follower writes nothing there but the probe of 'weir doctor'. A former leader keeps
+// passes through states that refer to nothing in the store. A follower may use an unmarked store, since the leader may
+// not have marked it yet. The follower writes nothing there but the probe of 'weir doctor'. A former leader keeps
 // a leader's expectations, so that the leadership is not passed back to it.
 func (c *Coordinator) adoptStore(ctx context.Context, store blob.Store) (objection string, err error) {
 	isLeader := c.inTerm.Load()

@@ -16,7 +16,6 @@ import (
 	"github.com/weir-ml/weir/internal/data/stream"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/access"
-	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
 )
 
@@ -26,16 +25,13 @@ const pageFiles, maxSourceFiles = 10_000, 20_000
 
 // appendSegments commits the segments that a task has found. If an append has no effect, the task repeats it.
 func (c *taskSession) appendSegments(ctx context.Context, change *weirv1.StreamAppend) error {
-	if !c.Has(rules.Streams) {
-		return nil
-	}
 	change.TaskId = c.taskID
 	_, err := c.Propose(ctx, &weirv1.Entry{Command: &weirv1.Entry_AppendSegments{AppendSegments: change}})
 	return err
 }
 
-// sendSourceFiles responds to a task that follows a dataset or a deployment. cursor is nil for a worker of an earlier
-// release, which expects all files.
+// sendSourceFiles responds to a task that follows a dataset or a deployment. cursor is nil if the task
+// expects all files in one response.
 func (c *taskSession) sendSourceFiles(ctx context.Context, name string, cursor *string) error {
 	page := sourcePage{limit: pageFiles}
 	if cursor == nil {

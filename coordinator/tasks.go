@@ -16,6 +16,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/secrets"
 	"github.com/weir-ml/weir/coordinator/internal/stepcache"
 	"github.com/weir-ml/weir/coordinator/internal/taskscope"
+	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/state"
@@ -60,15 +61,9 @@ func (s *taskService) Join(stream weirv1.TaskService_JoinServer) error {
 	defer func() { c.unregister() }()
 	injected, unregisterFaults := l.faults.Register(caller.TaskID)
 	defer unregisterFaults()
-	var probes <-chan struct{}
-	if hello.Answers {
-		var unregisterProbes func()
-		probes, unregisterProbes = c.liveness.Prober().Register(c.taskID)
-		defer unregisterProbes()
-	}
-	if hello.Frames && !hello.Layouts {
-		defer c.NoteOutdatedServer(c.taskID, edition.ImportedModels)()
-	} else if hello.Frames && !hello.DroppedInputs {
+	probes, unregisterProbes := c.liveness.Prober().Register(c.taskID)
+	defer unregisterProbes()
+	if hello.Frames && !hello.DroppedInputs {
 		defer c.NoteOutdatedServer(c.taskID, edition.DroppedInputs)()
 	}
 	if err := c.recordJoin(ctx, hello); err != nil {
@@ -125,13 +120,10 @@ type taskSession struct {
 
 // recordJoin commits that the task has joined, unless an earlier stream already did.
 func (c *taskSession) recordJoin(ctx context.Context, hello *weirv1.TaskHello) error {
-	var refusal error
-	c.ViewAll(func(m *state.Machine) { refusal = taskscope.CheckHello(m, hello) })
-	if refusal != nil {
-		return refusal
-	}
-	hello.Frames = hello.Frames && c.Has(rules.Pools)
-	if hello.Frames {
+	if stateview.IsServing(c.taskID) {
+		if !hello.Frames || !hello.Layouts {
+			return &control.OldReleaseError{Peer: "task " + c.taskID}
+		}
 		c.modelsChanged, c.unregister = c.routing.Register(c.taskID)
 	}
 	known := false
@@ -231,16 +223,8 @@ func (c *taskSession) updates(current stateview.Task) []*weirv1.TaskOrder {
 	if current.Yield != nil && c.sent.Yield == nil {
 		orders = append(orders, &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Yield{Yield: current.Yield}})
 	}
-	if current.Deployment != nil && !sameModel(current.Deployment, c.sent.Deployment) {
-		orders = append(orders, &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Deployment{Deployment: current.Deployment}})
-	}
 	c.sent = current
 	return orders
-}
-
-// sameModel reports whether two states of a deployment require a replica to load the same model.
-func sameModel(a, b *weirv1.Deployment) bool {
-	return b != nil && a.Model == b.Model && a.Version == b.Version && a.Prefix == b.Prefix
 }
 
 // handleReport passes a report to the component that owns it. Outputs, yields, failures and serving states are
@@ -269,7 +253,7 @@ func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskRepor
 	case *weirv1.TaskReport_Spikes:
 		spikes := &weirv1.SpikeReport{TaskId: c.taskID}
 		c.View(func(m *state.Machine) { spikes.Spikes = m.NewSpikes(c.taskID, r.Spikes.GetSpikes()) })
-		if len(spikes.Spikes) == 0 || !c.Has(rules.Spikes) {
+		if len(spikes.Spikes) == 0 {
 			return nil
 		}
 		_, err := c.Propose(ctx, &weirv1.Entry{Command: &weirv1.Entry_Spikes{Spikes: spikes}})
@@ -284,7 +268,7 @@ func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskRepor
 	case *weirv1.TaskReport_Warnings:
 		warnings := &weirv1.WarningReport{TaskId: c.taskID}
 		c.View(func(m *state.Machine) { warnings.Messages = m.NewWarnings(c.taskID, r.Warnings.GetMessages()) })
-		if len(warnings.Messages) == 0 || !c.Has(rules.TaskWarnings) {
+		if len(warnings.Messages) == 0 {
 			return nil
 		}
 		_, err := c.Propose(ctx, &weirv1.Entry{Command: &weirv1.Entry_Warnings{Warnings: warnings}})
@@ -294,9 +278,6 @@ func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskRepor
 	case *weirv1.TaskReport_Pong:
 		return nil // Join has already recorded the response.
 	case *weirv1.TaskReport_Copy:
-		if !c.Has(rules.Copies) {
-			return nil
-		}
 		_, err := c.Propose(ctx, &weirv1.Entry{Command: &weirv1.Entry_Copy{Copy: r.Copy}})
 		return err
 	case *weirv1.TaskReport_AppendSegments:
@@ -324,9 +305,6 @@ func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskRepor
 			delivery.Delivery = &weirv1.TaskDelivery_Failure{Failure: &weirv1.TaskFailure{Message: err.Error(), Permanent: true}}
 			break
 		}
-		if !r.Outputs.GetOwnershipRecorded() && !c.isConfined() { // The worker runs an earlier release.
-			c.owners.For(c.Term).RecordOutputs(ctx, c.taskID, r.Outputs.GetOutputs())
-		}
 		delivery.Delivery = &weirv1.TaskDelivery_Outputs{Outputs: &weirv1.TaskOutputs{Outputs: r.Outputs.GetOutputs()}}
 	case *weirv1.TaskReport_Yielded:
 		delivery.Delivery = &weirv1.TaskDelivery_Yielded{Yielded: r.Yielded}
@@ -335,13 +313,11 @@ func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskRepor
 	case *weirv1.TaskReport_Serving:
 		if len(r.Serving.GetModels()) > 0 {
 			c.routing.RecordStatuses(c.taskID, r.Serving.Models)
-			if len(r.Serving.RuntimeExits) == 0 || !c.Has(rules.ServingLosses) {
-				return nil
-			}
-			delivery.Delivery = &weirv1.TaskDelivery_Serving{Serving: &weirv1.ServingStatus{RuntimeExits: r.Serving.RuntimeExits}}
-			break
 		}
-		delivery.Delivery = &weirv1.TaskDelivery_Serving{Serving: r.Serving}
+		if len(r.Serving.GetRuntimeExits()) == 0 {
+			return nil
+		}
+		delivery.Delivery = &weirv1.TaskDelivery_Serving{Serving: &weirv1.ServingStatus{RuntimeExits: r.Serving.RuntimeExits}}
 	default:
 		return status.Errorf(codes.InvalidArgument, "unknown report type from task %s", c.taskID)
 	}

@@ -59,11 +59,3 @@ func (l *leaderState) scopeOfTask(ctx context.Context, task stateview.Task) (*we
 	}
 	return limits, nil
 }
-
-// isConfined reports whether the task reaches the store through a proxy, which records the ownership of what it stores.
-func (c *taskSession) isConfined() (confined bool) {
-	c.ViewAll(func(m *state.Machine) {
-		confined = c.sent.Spec == nil || m.Node(c.sent.Node).GetEngine() == "kubernetes"
-	})
-	return confined
-}

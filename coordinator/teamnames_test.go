@@ -12,7 +12,7 @@ import (
 )
 
 func TestUnknownTeamInARequestSuggestsAVisibleName(t *testing.T) {
-	withRoles(t, 0, func(t *testing.T, f *rolesFixture) {
+	withRoles(t, func(t *testing.T, f *rolesFixture) {
 		check := func(desc string, err error, want string) {
 			if got := status.Convert(err); got.Code() != codes.NotFound || !strings.Contains(got.Message(), want) {
 				t.Errorf("%s: %v, want %q", desc, err, want)

@@ -106,9 +106,6 @@ func (s *server) authenticate(r *http.Request, code string) (session, error) {
 		return session{caller.GetUser(), minTime(expiry, caller.GetExpiresAt()), userToken.ID}, stripStatus(err)
 	}
 	response, err := weirv1.NewControlClient(s.Leader).UseLogin(s.asCoordinator(r.Context()), &weirv1.UseLoginRequest{Code: code})
-	if status.Code(err) == codes.Unimplemented {
-		return session{}, errors.New("the leader runs an older release that does not support login codes; use the token from 'weir api --token'")
-	}
 	return session{response.GetUser(), minTime(expiry, response.GetExpiresAt()), response.GetToken()}, stripStatus(err)
 }
 

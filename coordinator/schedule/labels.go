@@ -34,10 +34,8 @@ func RunsSteps(node *weirv1.Node) bool {
 	return label(node, labelOnly) != onlyServing && !refusesSteps(node)
 }
 
-// EnforcesDiskLimits selects the nodes whose agents support resources.disk. Earlier releases would ignore the limit.
-var EnforcesDiskLimits = &weirv1.Where{Label: edition.DiskLimitsLabel, Values: []string{"*"}}
-
-// runsJobs selects the nodes whose agents can run batch jobs.
+// runsJobs selects the nodes whose agents can run batch jobs. Every admitted agent can, but the state machine checks stored
+// placements against this selector (F2).
 var runsJobs = &weirv1.Where{Label: slurm.JobsLabel, Values: []string{"*"}}
 
 // RunsImages selects the nodes that can run a step in its container image.
@@ -51,8 +49,7 @@ var hiddenLabels = []string{
 // NoImageNode is the reason why a step with an image cannot be placed.
 const NoImageNode = "'image' needs a Kubernetes engine of this release, but no eligible node is one; add one, or remove 'image'"
 
-// WhereOf returns a step's node selector. For a batch job, it also requires a label that agents of earlier releases lack
-// (JB8). For a step with an image, it requires the label for images.
+// WhereOf returns a step's node selector. For a batch job (JB8) and a step with an image, it also requires their labels.
 func WhereOf(step *weirv1.Step) []*weirv1.Where {
 	where := slices.Clip(step.Where)
 	if step.Job != nil {
@@ -71,9 +68,7 @@ func NotOn(nodes []string) *weirv1.Where {
 
 // withoutImplicit returns a selector without the requirements that Weir added to it.
 func withoutImplicit(where []*weirv1.Where) []*weirv1.Where {
-	return slices.DeleteFunc(slices.Clone(where), func(requirement *weirv1.Where) bool {
-		return requirement == runsJobs || requirement == EnforcesDiskLimits || requirement == RunsImages
-	})
+	return slices.DeleteFunc(slices.Clone(where), func(requirement *weirv1.Where) bool { return requirement == runsJobs || requirement == RunsImages })
 }
 
 // Labels returns a node's user-visible labels: those that its agent reports, overridden by those that users have set.

@@ -23,18 +23,8 @@ func TestServingOnlyNodeRejectsSteps(t *testing.T) {
 	}
 }
 
-func TestJobReasonMentionsOldAgents(t *testing.T) {
-	older, newer := node("older", 4000, 8*gib), node("newer", 4000, 8*gib)
-	older.Record = &weirv1.Node{Name: "older", Labels: map[string]string{"zone": "a"}}
-	newer.Record = &weirv1.Node{Name: "newer", Labels: map[string]string{"zone": "b", slurm.JobsLabel: "yes"}}
-	for zone, want := range map[string]string{"a": "too old for batch jobs", "c": "no connected node has the labels zone=c;"} {
-		job := gang("job", weirv1.Role_ROLE_COMMAND, 1, gib)
-		job.Where = schedule.WhereOf(&weirv1.Step{Job: new(weirv1.JobSpec), Where: []*weirv1.Where{{Label: "zone", Values: []string{zone}}}})
-		if got := reasons(schedule.PlaceOnFree([]schedule.Node{newer, older}, []schedule.Gang{job}))["job"]; !strings.Contains(got, want) {
-			t.Errorf("zone %s: got reason %q, want %q", zone, got, want)
-		}
-	}
-	if labels := schedule.Labels(newer.Record); len(labels) != 2 {
+func TestCapabilityLabelsAreHidden(t *testing.T) {
+	if labels := schedule.Labels(&weirv1.Node{Name: "n", Labels: map[string]string{"zone": "b", slurm.JobsLabel: "yes"}}); len(labels) != 2 {
 		t.Errorf("got labels %v, want 2", labels)
 	}
 }

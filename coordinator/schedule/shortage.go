@@ -67,10 +67,6 @@ func (f *cluster) explainNoNode(gang *Gang) string {
 		return "every connected node is reserved for serving (label only=serving)"
 	case anyMeets(where) && slices.Contains(gang.Where, RunsImages) && !anyMeets(append(slices.Clip(where), RunsImages)):
 		return NoImageNode
-	case anyMeets(where) && slices.Contains(gang.Where, EnforcesDiskLimits) && !anyMeets(gang.Where):
-		return "the eligible nodes are too old to enforce resources.disk; upgrade their agents"
-	case anyMeets(where) && !anyMeets(gang.Where):
-		return "the eligible nodes are too old for batch jobs; upgrade their agents"
 	case len(where) > 0:
 		return "no connected node has the labels " + DescribeWhere(where) + "; 'weir node ls' shows the labels of each node"
 	}

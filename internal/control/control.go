@@ -48,7 +48,7 @@ const TeamKey = "weir-team"
 const CoordinatorsKey = "weir-coordinators"
 
 // ObstaclesKey is the metadata key by which a leader advertises support for the Obstacle and CheckpointDamage reports.
-// A leader of the first release terminates a task that sends them.
+// Tasks of release 1.3.0 do not send them without it.
 const ObstaclesKey = "weir-obstacles"
 
 // ShortKey is the metadata key by which a client accepts references in place of the large values of runs, such as
@@ -102,8 +102,8 @@ type Config struct {
 	// Keys verifies the coordinators, and supplies the client certificate if there is no token. Default: derived from
 	// Token.
 	Keys *pki.Keyring
-	// AllowPlaintext reports whether coordinators may still run a release without TLS, in which case the client falls
-	// back to plaintext. Default: never.
+	// AllowPlaintext reports whether the client falls back to plaintext after a failed handshake, as it may in a
+	// cluster that does not require TLS. Default: never.
 	AllowPlaintext func() bool
 	// Dial opens connections; nil means TCP.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
@@ -356,8 +356,7 @@ func IsStoreUnavailable(s *status.Status) bool {
 	return s.Code() == codes.FailedPrecondition && strings.Contains(s.Message(), storeAdvice)
 }
 
-// FormatService returns the health service name under which a coordinator advertises support for a log format. Releases
-// that support only the first format do not serve the name, so they can be queried without a new RPC.
+// FormatService returns the health service name under which a coordinator advertises support for a log format.
 func FormatService(format uint32) string { return fmt.Sprintf("weir.format.%d", format) }
 
 // SecretService returns the health service name under which a coordinator reports that it has completed a step of a

@@ -333,28 +333,6 @@ func TestStreamFollowsAHintWithoutAPause(t *testing.T) {
 	})
 }
 
-// The fake leaders advertise no features, like those of the first release.
-func TestOldLeaderReceivesOnlySupportedReports(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c, peers, _ := start(t)
-		c.setLeader("a:1", false)
-		session := connect(t, c).Join(&weirv1.TaskHello{TaskId: "t"})
-		ctx, cancel := context.WithCancel(t.Context())
-		var running sync.WaitGroup
-		running.Go(func() { session.Run(ctx) })
-		<-peers["a:1"].joined
-		session.Tell(&weirv1.TaskReport{Report: &weirv1.TaskReport_Obstacle{Obstacle: &weirv1.Obstacle{Reason: "full"}}})
-		session.Tell(&weirv1.TaskReport{Report: &weirv1.TaskReport_Damage{Damage: &weirv1.CheckpointDamage{}}})
-		synctest.Wait()
-		session.Tell(&weirv1.TaskReport{Report: &weirv1.TaskReport_Progress{Progress: &weirv1.Progress{}}})
-		if report := <-peers["a:1"].joined; report.GetProgress() == nil {
-			t.Errorf("an old leader received %v", report)
-		}
-		cancel()
-		running.Wait()
-	})
-}
-
 func TestUnacknowledgedReportIsResentToNextLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, peers, stop := start(t)

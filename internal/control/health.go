@@ -31,8 +31,7 @@ const (
 	FailoverTime = 6 * time.Second
 )
 
-// LeaderService is the health service name under which a coordinator reports whether it is the leader. Earlier releases
-// do not serve it.
+// LeaderService is the health service name under which a coordinator reports whether it is the leader.
 const LeaderService = "weir.leader"
 
 // monitor probes the coordinator at address and calls giveUp if it stops responding. It returns after that, or when ctx

@@ -157,16 +157,11 @@ func (s *Session) markUnsent() {
 // send sends queued reports and responds to pings until the stream ends or ctx is done. Stream errors surface in
 // receive.
 func (s *Session) send(ctx context.Context, stream weirv1.TaskService_JoinClient, pings <-chan uint64) {
-	header, err := stream.Header()
-	if err != nil {
+	if _, err := stream.Header(); err != nil {
 		return
 	}
-	supportsObstacles := len(header.Get(ObstaclesKey)) > 0
 	for {
 		for _, report := range s.takeUnsent() {
-			if !supportsObstacles && (report.GetObstacle() != nil || report.GetDamage() != nil) {
-				continue // The leader runs an older release and would reject the task.
-			}
 			s.waitNetwork()
 			if stream.Send(report) != nil {
 				return

@@ -14,7 +14,6 @@ import (
 	"github.com/weir-ml/weir/internal/state/proc"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/taskid"
-	"github.com/weir-ml/weir/workflow"
 )
 
 // Feed keeps a schedule.Queue in sync with the state. It rereads only what entries have touched, so the cost of a
@@ -140,9 +139,6 @@ func (m *Machine) withQueueInfo(run *weirv1.Run, gang schedule.Gang) schedule.Ga
 	gang.Priority = run.Priority
 	gang.Arrival, gang.Since = gangplan.ArrivalOf(run, index), step.QueuedAt.AsTime()
 	gang.PerNode, gang.WholeNodes = int(step.PerNode), step.WholeNodes
-	if workflow.LimitsDisk(step) {
-		gang.Where = append(slices.Clip(gang.Where), schedule.EnforcesDiskLimits)
-	}
 	gang.Preemptible = (gang.Kind == schedule.Spare && step.Gang == nil) || m.isPreemptible(step) ||
 		(gang.Kind == schedule.Stalled && m.preemptibleIfStalled(step))
 	if gang.Kind == schedule.Start {

@@ -29,6 +29,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/state/access"
@@ -200,6 +201,13 @@ func (c change) timestamp() *timestamppb.Timestamp { return timestamppb.New(c.no
 // release that introduced each format. Formats up to 11 are released and final: a new Rule has the value 12.
 const Format = 12
 
+// OldestFormat and OldestEdition are those of release 1.3.0, the only earlier release that may run in a cluster with this
+// one. A leader serves no state of an older format, and admits no node of an older edition (F5).
+const (
+	OldestFormat                  = 11
+	OldestEdition edition.Edition = 8
+)
+
 // ErrNewer marks an entry or snapshot whose format this binary does not support. The coordinator must then exit,
 // because it cannot compute the cluster's state beyond that point (F3).
 var ErrNewer = errors.New("written by a newer release of Weir; install that release on this machine")
@@ -207,8 +215,8 @@ var ErrNewer = errors.New("written by a newer release of Weir; install that rele
 // Format returns the format in force. Its rules, and those of all earlier formats, apply to the next entry.
 func (m *Machine) Format() uint32 { return m.state.Format }
 
-// Has reports whether a rule is in force. Transitions call it to select their behavior. The leader calls it before it
-// proposes an entry type, or sets a field, that the rule introduced.
+// Has reports whether a rule is in force. Transitions call it to select their behavior. For a rule after
+// OldestFormat, the leader calls it before it proposes an entry type, or sets a field, that the rule introduced.
 func (m *Machine) Has(rule rules.Rule) bool { return m.state.Format >= uint32(rule) }
 
 // checkFormat returns an error that wraps ErrNewer if this binary does not support format.

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
-	"strings"
 	"sync"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -217,25 +215,6 @@ func (m *Machine) CheckFeature(feature string, rule rules.Rule, e edition.Editio
 		return fmt.Errorf("%s: some coordinators run an earlier release that does not support it; upgrade them all", feature)
 	}
 	return nil
-}
-
-// LegacyPorts returns the ports on a node at which replicas of the first release serve, or served until their agent
-// stopped, by task id. Clients of that release call these ports directly. A stopped replica's port is returned only
-// until its replacement is placed.
-func (m *Machine) LegacyPorts(node string) map[string]uint32 {
-	ports := make(map[string]uint32)
-	for _, deployment := range m.state.Deployments {
-		for _, task := range deployment.Tasks {
-			if task.Node != node || task.Frames {
-				continue
-			}
-			text := task.Address[strings.LastIndexByte(task.Address, ':')+1:] // empty until the task has joined
-			if port, err := strconv.ParseUint(text, 10, 16); err == nil {
-				ports[task.Id] = uint32(port)
-			}
-		}
-	}
-	return ports
 }
 
 // A node is drained before maintenance. It gets no new tasks. Its tasks move to other nodes immediately, except running

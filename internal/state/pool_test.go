@@ -192,8 +192,8 @@ func TestDeploymentsSurviveFormatUpgrade(t *testing.T) {
 	if r := l.routeOf("d"); r.GetVersion().GetVersion() != 1 || r.Pool != route.DedicatedPool("d") {
 		t.Fatalf("under the new rules the route is %v", r)
 	}
-	if task, err := stateview.TaskOf(l.Machine, replica); err != nil || task.Deployment.GetVersion() != 2 {
-		t.Fatalf("the task has deployment %v, %v; want version 2", task.Deployment, err)
+	if version := l.desiredVersion(replica); version != 2 {
+		t.Fatalf("the task must load version %d, want 2", version)
 	}
 	l.mustApply(t, servingEntry(replica, 2, ""))
 	if run := l.run(t, "B"); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || l.routeOf("d").Version.Version != 2 {

@@ -234,23 +234,6 @@ func TestFormat5CountsRejections(t *testing.T) {
 	}
 }
 
-func TestDiskLimitNeedsAnAgentThatEnforcesIt(t *testing.T) {
-	l := newLeaderLog(t, "old")
-	step := commandStep("a")
-	step.Groups[0].Resources.DiskBytes, step.WholeNodes = 1<<30, true
-	l.commit(submit("r", step))
-	if placed, reason := l.pass(); len(placed) > 0 || !strings.Contains(reason, "too old to enforce resources.disk") {
-		t.Fatalf("placed %v, reason %q", placed, reason)
-	}
-	joined := nodeJoined("upgraded")
-	joined.GetNodeJoined().Labels = map[string]string{schedule.EnforcesDiskLimits.Label: "yes"}
-	l.commit(joined)
-	placed, _ := l.pass()
-	if task, err := stateview.TaskOf(l.Machine, placed[0].TaskId); err != nil || task.Spec.Node != "upgraded" || task.Spec.Resources.DiskBytes != 1<<30 {
-		t.Fatalf("%v, %v", task.Spec, err)
-	}
-}
-
 func TestServingProcessIsRequeuedWithoutFailingItsDeployment(t *testing.T) {
 	l := newLeaderLog(t, "n1", "n2", "n3", "n4", "n5", "n6")
 	l.commit(submit("r", exportStep(), deployStep()))

@@ -150,8 +150,8 @@ func TestDeploymentOutlivesItsRunAndTakesNewVersions(t *testing.T) {
 	}
 
 	wantIDs(t, l.export(t, "B"))
-	if task, err := stateview.TaskOf(l.Machine, replica); err != nil || task.Deployment.Version != 2 || task.Deployment.Prefix != "models/m/B" {
-		t.Fatalf("the replica has deployment %v, %v", task.Deployment, err)
+	if version := l.desiredVersion(replica); version != 2 {
+		t.Fatalf("the replica must load version %d, want 2", version)
 	}
 	l.mustApply(t, servingEntry(replica, 2, ""))
 	if run := l.run(t, "B"); run.State != weirv1.RunState_RUN_STATE_SUCCEEDED {

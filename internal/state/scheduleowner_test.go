@@ -140,9 +140,6 @@ func TestScheduleFromFormat5WaitsForItsMigration(t *testing.T) {
 	l.mustApply(t, userRemoved("lea"))
 	l.mustApply(t, instantEntry("nightly", l.now.Add(time.Minute), 0))
 	wantRejected(t, l, l.ownerChange("max", rbac.Submitter), rules.ErrInvalid, "unknown command")
-	if due := stateview.DueFirings(l.Machine); len(due) != 1 || due[0].Unmigrated || len(stateview.UnmigratedSchedules(l.Machine)) > 0 {
-		t.Fatalf("format 5 behaves differently: %v", due)
-	}
 
 	l.format = state.Format
 	l.mustApply(t, nodeJoined("n1"))

@@ -225,10 +225,10 @@ func (l *workload) taskEvent(spec *weirv1.TaskSpec) *weirv1.Entry {
 	case roll < 10:
 		failure := &weirv1.TaskFailure{Message: "bad", Permanent: roll == 9}
 		return deliveryEntry(&weirv1.TaskDelivery{TaskId: spec.TaskId, Delivery: &weirv1.TaskDelivery_Failure{Failure: failure}})
-	case task.Deployment != nil && roll < 14:
+	case l.desiredVersion(spec.TaskId) > 0 && roll < 14:
 		return servingEntry(spec.TaskId, 0, "broken")
-	case task.Deployment != nil:
-		return servingEntry(spec.TaskId, task.Deployment.Version, "")
+	case l.desiredVersion(spec.TaskId) > 0:
+		return servingEntry(spec.TaskId, l.desiredVersion(spec.TaskId), "")
 	case task.Assignment != nil && roll < 80:
 		l.version += uint64(l.rand.IntN(10))
 		return &weirv1.Entry{Command: &weirv1.Entry_Checkpoint{Checkpoint: &weirv1.Checkpoint{
@@ -277,7 +277,7 @@ func (l *workload) settle(t testing.TB) {
 			if err != nil {
 				continue // An earlier entry of this round has ended it.
 			}
-			if task.Deployment == nil {
+			if l.desiredVersion(spec.TaskId) == 0 {
 				idle = 0
 			}
 			switch hello := taskJoined(spec.TaskId, "host:"+spec.TaskId); {
@@ -285,8 +285,8 @@ func (l *workload) settle(t testing.TB) {
 				l.mustApply(t, taskStatus(spec.TaskId, weirv1.TaskState_TASK_STATE_ENDED, nil, map[string]string{"x": "1"}))
 			case !stateview.HasJoined(l.Machine, hello.GetTaskJoined()):
 				l.mustApply(t, hello)
-			case task.Deployment != nil:
-				l.mustApply(t, servingEntry(spec.TaskId, task.Deployment.Version, ""))
+			case l.desiredVersion(spec.TaskId) > 0:
+				l.mustApply(t, servingEntry(spec.TaskId, l.desiredVersion(spec.TaskId), ""))
 			case spec.Operator != "train" || task.Assignment != nil:
 				l.mustApply(t, outputs(spec.TaskId, map[string]string{"model": fmt.Sprintf(`{"name": "m", "prefix": "models/%d", "digest": "%d"}`, l.index, l.index)}))
 			}
@@ -295,4 +295,17 @@ func (l *workload) settle(t testing.TB) {
 			idle = 0
 		}
 	}
+}
+
+// desiredVersion returns the version that a serving process without frames must load, and 0 for any other task. Stored logs
+// have the reports of such processes.
+func (l *log) desiredVersion(taskID string) uint64 {
+	o, err := l.FindTask(taskID)
+	if err != nil || o.Deployment == nil || o.Task.Frames {
+		return 0
+	}
+	if next := o.Deployment.Next.GetVersion(); next != nil {
+		return next.Version
+	}
+	return o.Deployment.Version
 }

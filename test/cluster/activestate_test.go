@@ -66,7 +66,7 @@ func (c *cluster) journalRequest(d *weirv1.Deployment, id string, isClicked bool
 	orFatal(0, (&feedback.LabelUploader{Dir: dir, Store: c.blobs, Node: "gateway"}).Upload(c.t.Context()))(c.t)
 }
 
-// Every kind of active state has the same outcome under each condition. test/e2e runs the rows beside earlier releases.
+// Every kind of active state has the same outcome under each condition. test/e2e runs the rows beside the latest release.
 func TestActiveState(t *testing.T) {
 	t.Parallel()
 	// A condition is called twice: once the work has started, and after it has advanced.
@@ -128,7 +128,6 @@ func runRow(t *testing.T, row activestate.Row, condition func(*restoreCluster, *
 		store := new(agingStore)
 		d := newRestoreCluster(t, 1, func(inner blob.Store) blob.Store { store.Store = inner; return store })
 		orFatal(0, store.Put(t.Context(), "check/garbage", nil))(t)
-		d.hasPools = true
 		d.startNode("n1", func(cfg *agent.Config) {
 			if row.Name == "gang" { // The agent looks for a free port at its real address.
 				cfg.Host = "127.0.0.1"

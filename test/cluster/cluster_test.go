@@ -53,8 +53,6 @@ type cluster struct {
 	logger  *slog.Logger
 	lastPID atomic.Int64 // shared by the tasks of all nodes
 	nodes   []*launcher
-	// hasPools makes serving processes announce that they support pools. Otherwise they pose as those of the first release.
-	hasPools bool
 	// onTaskStart, if not nil, is called when a task starts. The function that it returns is called when the task
 	// exits.
 	onTaskStart func(agent.Launch) (ended func())

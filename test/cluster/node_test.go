@@ -225,7 +225,7 @@ func (l *launcher) runTask(ctx context.Context, p *process, launch agent.Launch)
 		return runFakeCommand(ctx, launch)
 	}
 	hello := &weirv1.TaskHello{TaskId: spec.TaskId, Pid: uint32(p.pid), CpuClass: kernel.ISA(), Numerics: kernel.Numerics, Copies: spec.Role != weirv1.Role_ROLE_SERVE}
-	hello.Frames = spec.Role == weirv1.Role_ROLE_SERVE && l.cluster.hasPools
+	hello.Frames = spec.Role == weirv1.Role_ROLE_SERVE
 	hello.Layouts = hello.Frames
 	hello.DroppedInputs = hello.Frames
 	var listener net.Listener

@@ -38,7 +38,7 @@ func (c *cluster) startOnDisk(directory string) {
 
 // For each log format, testdata holds a coordinator's data directory and the blob store as the first release with that
 // format left them during a training job, and the digest that the release produced. The current code must resume the
-// job and produce the same digest. From format 6, other work is in progress too, and must end as in the file outcome.
+// job, and from state.OldestEdition produce the same digest. From format 6, other work is in progress too, and must end as in the file outcome.
 //
 // To add a release, copy the tests of this package to its worktree and run there:
 //
@@ -74,7 +74,8 @@ func TestResumesDataOfEarlierReleases(t *testing.T) {
 				runs := nightly{c, client, client.Control()}.runs()
 				run := c.watch(client, runs[slices.IndexFunc(runs, func(r *weirv1.Run) bool { return r.Workflow == "training" })].Id, nil)
 				step := run.Steps[1]
-				if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || step.Outputs["digest"] != string(digest) || step.Assignment.GetRestore().GetVersion() == 0 {
+				isExact := edition.Edition(run.Edition) >= state.OldestEdition
+				if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || (isExact && step.Outputs["digest"] != string(digest)) || step.Assignment.GetRestore().GetVersion() == 0 {
 					t.Errorf("%s\nresumed from version %d with digest %s, want %s",
 						describe(run), step.Assignment.GetRestore().GetVersion(), step.Outputs["digest"], digest)
 				}
@@ -83,11 +84,9 @@ func TestResumesDataOfEarlierReleases(t *testing.T) {
 				} else if got := c.finishFormat6Work(); err != nil || got != string(want) {
 					t.Errorf("the other work ended with\n%s\nwant (%v)\n%s", got, err, want)
 				}
-				if edition.Edition(run.Edition).Has(edition.Forks) {
-					fork := (&forker{cluster: c, client: client}).fork(run, &weirv1.ForkRequest{At: 33})
-					if fork.Edition != run.Edition || trained(fork, "digest") != string(digest) {
-						t.Errorf("a fork has edition %d and digest %s, want %d and %s", fork.Edition, trained(fork, "digest"), run.Edition, digest)
-					}
+				fork := (&forker{cluster: c, client: client}).fork(run, &weirv1.ForkRequest{At: 33})
+				if fork.Edition != run.Edition || (isExact && trained(fork, "digest") != string(digest)) {
+					t.Errorf("a fork has edition %d and digest %s, want %d and %s", fork.Edition, trained(fork, "digest"), run.Edition, digest)
 				}
 			})
 		})

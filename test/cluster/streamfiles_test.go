@@ -46,7 +46,7 @@ func inFeed(t *testing.T, split, fields string, test func(t *testing.T, f *feed)
 	directory := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		f := &feed{restoreCluster: newRestoreCluster(t, 1), directory: directory, random: random.New(random.NewPCG(4, 0))}
-		f.hasPools, f.api = true, f.admin.Control()
+		f.api = f.admin.Control()
 		f.startNode("n1")
 		f.addDestination("oncall", 1).listen(nil)
 		f.put("00.csv", clicksHeader+f.records(60, false))
@@ -259,7 +259,6 @@ func TestStreamReadsFromACursor(t *testing.T) {
 	}
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
-		c.hasPools = true
 		c.startNode("n1")
 		client := c.client(secret)
 		d := c.deployLabeled(client)

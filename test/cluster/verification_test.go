@@ -80,7 +80,6 @@ func TestVersionThatFailsItsVerificationGetsNoTraffic(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, 1)
-		c.hasPools = true
 		c.startNode("n1")
 		api := c.client(secret).Control()
 		found := orFatal(imported.Inspect(t.Context(), "../../internal/model/forest/lightgbm/testdata/model.txt", ""))(t)

@@ -48,7 +48,7 @@ var areas = []area{
 	{"agent", "agent", "platform data slurm inference workflow"},
 	{"core", "coordinator/internal/core", "platform model state"},
 	{
-		"http", "coordinator/console coordinator/httpapi coordinator/mlflow coordinator/signin coordinator/internal/history",
+		"http", "coordinator/console coordinator/httpapi coordinator/mlflow coordinator/internal/history",
 		"platform inference workflow state client",
 	},
 	{

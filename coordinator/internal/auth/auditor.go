@@ -22,7 +22,6 @@ import (
 	"github.com/weir-ml/weir/internal/slurm"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/access"
-	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/text/apijson"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -56,18 +55,12 @@ func NewAuditor(t *leader.Term) *Auditor {
 	var backlog *weirv1.AuditBacklog
 	t.View(func(m *state.Machine) { end, backlog = m.Directory().AuditMark(), m.AuditBacklog() })
 	mark := func(ctx context.Context, end *weirv1.AuditMark) error {
-		if !t.Has(rules.Access) {
-			return nil
-		}
 		return ChangeAccess(ctx, t, &weirv1.AccessChange{Change: &weirv1.AccessChange_Audited{Audited: proto.CloneOf(end)}})
 	}
 	auditor := &Auditor{term: t, lastDenied: make(map[string]time.Time)}
 	if t.Blobs().Store != nil { // nil in some tests
 		auditor.Log = audit.New(t.Blobs(), end, mark, t.Logger())
 		auditor.Replicate(backlog, func(ctx context.Context, update *weirv1.AuditBacklog) error {
-			if !t.Has(rules.LogArchive) {
-				return errors.New("not all coordinators are upgraded")
-			}
 			return t.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_AuditBacklog{AuditBacklog: update}})
 		})
 	}

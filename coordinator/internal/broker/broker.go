@@ -56,7 +56,7 @@ func (l *FileLocator) Register(node string) (requests <-chan *weirv1.FilesSought
 const locateTimeout = 5 * time.Second
 
 // Locate returns the ascending indexes of the files that at least one node lacks. A node that does not respond in time
-// counts as lacking all files. Agents of the first release do not register, and use paths unchanged.
+// counts as lacking all files. Engines do not register, because their machines have other files.
 func (l *FileLocator) Locate(ctx context.Context, files []*weirv1.InputFile) (missing []uint32) {
 	survey := l.Survey(ctx, files)
 	for i := range files {
@@ -228,7 +228,7 @@ func (m *FaultInjector) InjectCommand(node, taskID, planned string) error {
 		return nil
 	default:
 		return status.Errorf(codes.Unimplemented, "node %s: cannot inject faults into commands, because it is disconnected, "+
-			"runs an older release, or uses Kubernetes or Slurm; run the drill with --local", node)
+			"or uses Kubernetes or Slurm; run the drill with --local", node)
 	}
 }
 

@@ -21,7 +21,6 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/metrics"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
 	"google.golang.org/grpc/codes"
@@ -235,13 +234,9 @@ func (c *Committer) commit(
 		}
 		c.term.Config().Faults.At(fault.ManifestWritten, id.version)
 	}
-	tracksBest := c.term.Has(rules.Best)
 	c.mu.Lock()
-	best, losses := tracksBest && c.pending[id].best, c.pending[id].losses
+	best, losses := c.pending[id].best, c.pending[id].losses
 	c.mu.Unlock()
-	if !c.term.Has(rules.StreamAccounts) {
-		losses = nil
-	}
 	var entry weirv1.Entry
 	if conflict != "" {
 		entry.Command = &weirv1.Entry_TrainingFailure{TrainingFailure: &weirv1.TrainingFailure{
@@ -272,10 +267,7 @@ func (c *Committer) commit(
 // coordinator finds the checkpoint intact, it keeps the checkpoint: the task must be using a different store or have had a transient read error, and
 // exits with an error.
 func ReportDamage(ctx context.Context, t *leader.Term, damage *weirv1.CheckpointDamage) error {
-	if !t.Has(rules.Damage) {
-		return nil
-	}
-	if damage.ReplayLineage != nil && t.Has(rules.ForkReplays) { // The report names no checkpoint to verify.
+	if damage.ReplayLineage != nil { // The report names no checkpoint to verify.
 		return t.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_Damage{Damage: damage}})
 	}
 	if err := checkpoint.Confirm(ctx, t.Blobs(), damage.GetManifest(), damage.GetChunk()); !errors.Is(err, checkpoint.ErrDamaged) {

@@ -9,7 +9,6 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/alarm"
 	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
 	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/wait"
 )
 
@@ -54,16 +53,14 @@ func (r *Replica) Watch(ctx context.Context, alarms *alarm.Set) {
 	var last round
 	known := findings{divergedAt: make(map[string]uint64)}
 	for ctx.Err() == nil && r.node.DivergedAt() == 0 {
-		if r.store.Has(rules.StateDigests) {
-			reports := r.poll(ctx, client)
-			alarms.Replace(alarm.Divergence, known.update(last.index, reports)...)
-			var applied uint64
-			r.store.View(func(m *state.Machine) { applied = m.Index() })
-			if last.isOutdated(applied, reports, time.Now()) {
-				entry := &weirv1.Entry{Command: &weirv1.Entry_HashState{HashState: &weirv1.HashState{}}}
-				if _, err := r.node.Propose(ctx, entry); err == nil { // The next iteration retries.
-					last = round{r.store.LastHashIndex(), time.Now()}
-				}
+		reports := r.poll(ctx, client)
+		alarms.Replace(alarm.Divergence, known.update(last.index, reports)...)
+		var applied uint64
+		r.store.View(func(m *state.Machine) { applied = m.Index() })
+		if last.isOutdated(applied, reports, time.Now()) {
+			entry := &weirv1.Entry{Command: &weirv1.Entry_HashState{HashState: &weirv1.HashState{}}}
+			if _, err := r.node.Propose(ctx, entry); err == nil { // The next iteration retries.
+				last = round{r.store.LastHashIndex(), time.Now()}
 			}
 		}
 		wait.Until(ctx, nil, time.Now().Add(pollInterval))

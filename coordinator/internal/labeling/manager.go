@@ -12,7 +12,6 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/wait"
 )
 
@@ -60,9 +59,8 @@ func (m *Manager) RecordWatermark(node string, until uint64) {
 	m.storedUntil[node] = until
 }
 
-// gateways returns the nodes that have a gateway, by name. An agent of an earlier release is assumed to be on time while
-// it is connected.
-func (m *Manager) gateways(nodes []*weirv1.Node, now time.Time) map[string]Gateway {
+// gateways returns the nodes that have a gateway, by name.
+func (m *Manager) gateways(nodes []*weirv1.Node) map[string]Gateway {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	gateways := make(map[string]Gateway)
@@ -70,8 +68,6 @@ func (m *Manager) gateways(nodes []*weirv1.Node, now time.Time) map[string]Gatew
 		g := Gateway{StoredUntil: m.storedUntil[node.Name]}
 		if !node.Connected {
 			g.AwaySince = node.AwaySince.AsTime()
-		} else if !edition.Edition(node.Edition).Has(edition.LabelWatermarks) {
-			g.StoredUntil = micros(now)
 		}
 		if node.Gateway != "" {
 			gateways[node.Name] = g
@@ -144,7 +140,7 @@ func (m *Manager) advance(ctx context.Context, d *weirv1.Deployment, t *task, no
 		t.joiner, err = openJoiner(ctx, m.store, d)
 	}
 	if err == nil {
-		hasMore, err = t.joiner.round(ctx, now, window, m.gateways(nodes, now))
+		hasMore, err = t.joiner.round(ctx, now, window, m.gateways(nodes))
 	}
 	if !hasMore {
 		t.next = now.Add(min(window/10, maxInterval))

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
 )
@@ -101,7 +100,7 @@ func (mon *Monitor) breakDeadlock(ctx context.Context, f stallFacts, action dead
 			}
 			lost = append(lost, &weirv1.TaskStatus{TaskId: task.ID, State: weirv1.TaskState_TASK_STATE_LOST, Exit: &weirv1.Exit{
 				Message:  "was replaced to end a deadlock, in which it was " + waitCauses[f.waits[task.ID].cause].text,
-				Deadlock: mon.term.Has(rules.Deadlocks),
+				Deadlock: true,
 			}})
 		}
 		if err := RecordStatuses(ctx, mon.term, lost...); err != nil {

@@ -11,7 +11,6 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/transport/linkfail"
 )
@@ -100,10 +99,7 @@ func (mon *Monitor) routeAround(ctx context.Context, status stateview.TrainingSt
 	if v.Action == linkfail.Replace {
 		err = mon.replaceAtLink(ctx, v.Process.ID, reason, v.Process.Node, v.Peer.Node)
 	} else {
-		late := &weirv1.TaskLate{TaskId: v.Process.ID, Reason: reason}
-		if mon.term.Has(rules.Links) {
-			late.Peer = v.Peer.ID
-		}
+		late := &weirv1.TaskLate{TaskId: v.Process.ID, Reason: reason, Peer: v.Peer.ID}
 		err = mon.term.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_Late{Late: late}})
 	}
 	if err != nil {
@@ -122,10 +118,7 @@ func (mon *Monitor) setLinkReason(training, reason string) {
 
 // replaceAtLink restarts a process that holds no state, if possible away from the nodes of its failed link.
 func (mon *Monitor) replaceAtLink(ctx context.Context, task, reason string, nodes ...string) error {
-	exit := &weirv1.Exit{Message: "was replaced because it " + reason}
-	if mon.term.Has(rules.Links) {
-		exit.FailedLink = slices.Compact(nodes)
-	}
+	exit := &weirv1.Exit{Message: "was replaced because it " + reason, FailedLink: slices.Compact(nodes)}
 	return RecordStatuses(ctx, mon.term, &weirv1.TaskStatus{TaskId: task, State: weirv1.TaskState_TASK_STATE_LOST, Exit: exit})
 }
 

@@ -99,11 +99,7 @@ func (mon *Monitor) watchNodes(ctx context.Context) {
 // removeOldNodes removes the nodes that have been disconnected for too long.
 func (mon *Monitor) removeOldNodes(ctx context.Context) {
 	var old []string
-	mon.term.View(func(m *state.Machine) {
-		if m.Has(rules.NodesReturn) {
-			old = m.ExpiredNodes(time.Now())
-		}
-	})
+	mon.term.View(func(m *state.Machine) { old = m.ExpiredNodes(time.Now()) })
 	if len(old) > 0 { // One entry removes all of them.
 		if err := MarkNodeLost(ctx, mon.term, &weirv1.NodeLost{Name: old[0], Reason: "was disconnected for too long"}); err != nil {
 			mon.term.Logger().Info("cannot remove disconnected nodes yet", "nodes", old, "error", err)
@@ -211,7 +207,6 @@ func StoppedNode(name string) *weirv1.NodeLost {
 // MarkNodeLost commits the loss of a node.
 func MarkNodeLost(ctx context.Context, t *leader.Term, lost *weirv1.NodeLost) error {
 	t.Logger().Info("node leaving", "node", lost.Name, "reason", lost.Reason)
-	lost.Stopped = lost.Stopped && t.Has(rules.NodesReturn)
 	return t.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_NodeLost{NodeLost: lost}})
 }
 
@@ -236,9 +231,6 @@ func RecordStatuses(ctx context.Context, t *leader.Term, statuses ...*weirv1.Tas
 	t.View(func(m *state.Machine) { statuses = slices.DeleteFunc(slices.Clone(statuses), m.Observed) })
 	entries := make([]*weirv1.Entry, len(statuses))
 	for i, s := range statuses {
-		if s.GetExit().GetWithNode() {
-			s.Exit.WithNode = t.Has(rules.NodesReturn)
-		}
 		entries[i] = &weirv1.Entry{Command: &weirv1.Entry_TaskStatus{TaskStatus: s}}
 	}
 	results, err := t.ProposeAll(ctx, entries)

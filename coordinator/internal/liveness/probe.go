@@ -12,7 +12,6 @@ import (
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/control/overload"
 	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/internal/wait/timescale"
@@ -418,7 +417,7 @@ func (mon *Monitor) disconnectedWithNode(task stateview.TrainingTask, status sta
 func (mon *Monitor) setAside(ctx context.Context, task stateview.TrainingTask, exit *weirv1.Exit) {
 	mon.heartbeats.suspect(task.Node)
 	if task.Redundant {
-		mon.proposeLate(ctx, &weirv1.TaskLate{TaskId: task.ID, Reason: exit.Message, LastCopy: task.LastCopy && mon.term.Has(rules.Links)})
+		mon.proposeLate(ctx, &weirv1.TaskLate{TaskId: task.ID, Reason: exit.Message, LastCopy: task.LastCopy})
 		return
 	}
 	mon.term.Logger().Warn("task replaced", "task", task.ID, "reason", exit.Message)
@@ -430,7 +429,7 @@ func (mon *Monitor) setAside(ctx context.Context, task stateview.TrainingTask, e
 // RecordFootprint commits a worker's measurement, unless its job has a similar one already.
 func (mon *Monitor) RecordFootprint(ctx context.Context, task string, measured *weirv1.Footprint) error {
 	isNew := false
-	mon.term.View(func(m *state.Machine) { isNew = m.Has(rules.Footprints) && stateview.IsNewFootprint(m, task, measured) })
+	mon.term.View(func(m *state.Machine) { isNew = stateview.IsNewFootprint(m, task, measured) })
 	if !isNew {
 		return nil
 	}

@@ -61,7 +61,7 @@ var waitCauses = map[weirv1.ProcessWait_Cause]struct {
 	weirv1.ProcessWait_CAUSE_WORKERS:     {"waiting for the workers", true},
 }
 
-// RecordWait records what a task waits for. report is nil for a process of release 1.0.0 or earlier.
+// RecordWait records what a task waits for. report may be nil.
 func (p *Prober) RecordWait(task string, report *weirv1.ProcessWait) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

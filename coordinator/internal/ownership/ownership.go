@@ -32,7 +32,6 @@ import (
 	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
-	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/internal/text/lazyregexp"
 	"github.com/weir-ml/weir/internal/wait"
 	"golang.org/x/sync/errgroup"
@@ -234,28 +233,6 @@ func (v View) checkMentions(ctx context.Context, text []byte, depth int) error {
 	return nil
 }
 
-// RecordOutputs makes the team of a task an owner of what its outputs refer to. It is for workers of earlier releases, which
-// do not record what they store.
-func (v View) RecordOutputs(ctx context.Context, taskID string, outputs map[string]string) {
-	if !HasSeveralTeams(v.term) {
-		return
-	}
-	id, err := taskid.Parse(taskID)
-	if err != nil {
-		return
-	}
-	var owner access.Owner
-	v.term.View(func(m *state.Machine) { owner = m.Owner(access.Object{Kind: access.KindRun, Name: id.Run}, nil) })
-	for _, value := range outputs {
-		digests, _ := cas.References(value) // An unparsable value references nothing.
-		for _, digest := range digests {
-			if err := v.recordOwner(ctx, digest, owner.Team); err != nil && ctx.Err() == nil {
-				v.term.Logger().Warn("cannot record the team of an output; its users cannot refer to it by digest", "task", taskID, "error", err)
-			}
-		}
-	}
-}
-
 // maxConcurrentStores limits the concurrent writes of one request.
 const maxConcurrentStores = 8
 
@@ -413,11 +390,11 @@ func AddBuckets(t *leader.Term, limits *weirv1.TaskScope) {
 	}
 }
 
-// ownerBackfillInterval is how long a checkpoint that a worker of an earlier release wrote can stay without an owner.
-const ownerBackfillInterval = 10 * time.Minute
+// backfillRetryInterval is the pause after a failed backfill of owners.
+const backfillRetryInterval = 10 * time.Minute
 
-// Run backfills the owners of checkpoints that older workers wrote, until ctx is canceled. It idles while there is only
-// one team.
+// Run records the owners of the checkpoints that releases before log format 6 wrote. It waits until the cluster has several
+// teams, and returns when all owners are recorded or ctx is canceled.
 func (r *Registry) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		var upgraded, several bool
@@ -436,9 +413,10 @@ func (r *Registry) Run(ctx context.Context) {
 			}
 			err = cmp.Or(runErr, err)
 		}
-		if err != nil && ctx.Err() == nil {
-			r.term.Logger().Warn("cannot record the teams of older checkpoints; retrying later", "error", err)
+		if err == nil || ctx.Err() != nil {
+			return
 		}
-		wait.Until(ctx, nil, time.Now().Add(ownerBackfillInterval))
+		r.term.Logger().Warn("cannot record the teams of older checkpoints; retrying later", "error", err)
+		wait.Until(ctx, nil, time.Now().Add(backfillRetryInterval))
 	}
 }

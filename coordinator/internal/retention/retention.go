@@ -1,9 +1,6 @@
 // Package retention runs the leader's cleanup. It moves finished runs from the state to the archive, deletes dropped
 // checkpoints and the files of expired and removed runs, and runs the garbage collector (package gc), which also enforces
 // the teams' storage quotas.
-//
-// Manager exists once per term. RunTracker runs on every coordinator, so that a new leader knows which runs were
-// evicted from the replicated state in a cluster that has no run archive.
 package retention
 
 import (
@@ -14,7 +11,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -45,15 +41,14 @@ type Manager struct {
 	term      *leader.Term
 	store     *fsm.Store
 	runs      lookup.View
-	tracker   *RunTracker
 	collector *gc.Collector
 	sources   gc.Sources
 	reserve   blob.Reserve
 }
 
 // New returns the manager for a term.
-func New(t *leader.Term, store *fsm.Store, finder *lookup.Finder, tracker *RunTracker) *Manager {
-	mgr := &Manager{term: t, store: store, runs: finder.For(t), tracker: tracker, reserve: blob.ReserveOf(t.Config().Storage)}
+func New(t *leader.Term, store *fsm.Store, finder *lookup.Finder) *Manager {
+	mgr := &Manager{term: t, store: store, runs: finder.For(t), reserve: blob.ReserveOf(t.Config().Storage)}
 	mgr.collector = gc.New(t.Blobs(), gcCluster{mgr}, t.Config().Keep, t.Logger())
 	return mgr
 }
@@ -181,9 +176,7 @@ func (mgr *Manager) archiveRuns(ctx context.Context) {
 		var records []*weirv1.RunRecord
 		var head runs.Head
 		mgr.term.View(func(m *state.Machine) {
-			if m.Has(rules.Archive) {
-				records = m.ArchivableRuns(time.Now())
-			}
+			records = m.ArchivableRuns(time.Now())
 			head.Number, head.Digest = m.Archive()
 		})
 		if len(records) > 0 {
@@ -237,7 +230,7 @@ func (mgr *Manager) ModelsBySource(ctx context.Context, t *leader.Term, run *wei
 // sweep uses the list of kept checkpoints from the start of the interval.
 const SweepInterval = time.Minute
 
-// sweep deletes the files of dropped checkpoints and of evicted, removed and expired runs, until ctx is canceled. A
+// sweep deletes the files of dropped checkpoints and of removed and expired runs, until ctx is canceled. A
 // deposed leader can safely keep sweeping for a moment; see checkpoint.Sweep.
 func (mgr *Manager) sweep(ctx context.Context) {
 	swept := make(map[string][]string) // the manifests that each training job's last sweep kept
@@ -274,11 +267,6 @@ func (mgr *Manager) sweep(ctx context.Context) {
 		if mgr.term.Alarms().DeletionHold() != "" {
 			continue
 		}
-		for _, id := range mgr.evictedRuns() {
-			if mgr.deletePrefixes(ctx, id, "checkpoints/", "points/", "logs/", "usage/") { // Exported models stay.
-				mgr.tracker.forget(id)
-			}
-		}
 		if err := catchUp(ctx, mgr.purgeRemoved); err != nil && ctx.Err() == nil {
 			mgr.term.Logger().Warn("cannot delete the files of removed runs yet", "error", err)
 		}
@@ -296,14 +284,6 @@ func catchUp(ctx context.Context, round func(context.Context) (more bool, err er
 			return err
 		}
 	}
-}
-
-// evictedRuns returns the runs that the state has evicted without a record. With an archive there are none.
-func (mgr *Manager) evictedRuns() []string {
-	if mgr.term.Has(rules.Archive) {
-		return nil
-	}
-	return mgr.tracker.evicted(time.Now(), func() []string { return runIDs(mgr.store) })
 }
 
 // isInUse reports whether the state still lists a checkpoint. A job's newest checkpoint is dropped only if it is
@@ -379,7 +359,7 @@ const (
 // needed. By default it keeps their final checkpoints. It reports whether more such runs may remain.
 func (mgr *Manager) expireFiles(ctx context.Context) (more bool, err error) {
 	keepsOutputs := mgr.term.Config().KeepsOutputs
-	if !mgr.term.Has(rules.Archive) || mgr.term.Config().Keep < 0 || (keepsOutputs && !mgr.term.Has(rules.Chains)) {
+	if mgr.term.Config().Keep < 0 || (keepsOutputs && !mgr.term.Has(rules.Chains)) {
 		return false, nil
 	}
 	now, err := mgr.term.Clock().DeletionTime(ctx)
@@ -512,67 +492,4 @@ func (mgr *Manager) purgeRemoved(ctx context.Context) (more bool, err error) {
 	}
 	err = mgr.term.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_RunsPurged{RunsPurged: purged}})
 	return len(due) == maxPurgedPerRound, errors.Join(failed, err)
-}
-
-// RunTracker remembers which runs were in the state, so that their files can be deleted after eviction. Every
-// coordinator keeps one, so a new leader can continue the cleanup.
-type RunTracker struct {
-	mu   sync.Mutex           // guards seen
-	seen map[string]time.Time // when a run was last in the state, by id
-}
-
-// rememberFor is how long an evicted run is remembered, which gives some leader time to delete its files.
-const rememberFor = time.Hour
-
-// record marks runs as being in the state at time now.
-func (r *RunTracker) record(runs []string, now time.Time) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.seen == nil {
-		r.seen = make(map[string]time.Time)
-	}
-	for _, id := range runs {
-		r.seen[id] = now
-	}
-	maps.DeleteFunc(r.seen, func(_ string, last time.Time) bool { return now.Sub(last) > rememberFor })
-}
-
-// evicted returns the sorted ids of the runs that have been absent from the state for SweepInterval. It reads r.seen
-// before it calls the runs function, so that a run submitted in between is not mistaken for an evicted one.
-func (r *RunTracker) evicted(now time.Time, runs func() []string) []string {
-	r.mu.Lock()
-	var ids []string
-	for id, last := range r.seen {
-		if now.Sub(last) >= SweepInterval {
-			ids = append(ids, id)
-		}
-	}
-	r.mu.Unlock()
-	live := make(map[string]bool)
-	for _, id := range runs() {
-		live[id] = true
-	}
-	ids = slices.DeleteFunc(ids, func(id string) bool { return live[id] })
-	slices.Sort(ids)
-	return ids
-}
-
-// forget forgets a run whose files are gone.
-func (r *RunTracker) forget(id string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	delete(r.seen, id)
-}
-
-// Run records the runs in store periodically until ctx is canceled.
-func (r *RunTracker) Run(ctx context.Context, store *fsm.Store) {
-	for ctx.Err() == nil {
-		r.record(runIDs(store), time.Now())
-		wait.Until(ctx, nil, time.Now().Add(SweepInterval/2))
-	}
-}
-
-func runIDs(store *fsm.Store) (ids []string) {
-	store.View(func(m *state.Machine) { ids = m.RunIDs() })
-	return ids
 }

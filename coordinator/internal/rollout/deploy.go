@@ -61,11 +61,7 @@ func (ctl *Controller) releaseIdleCPU(ctx context.Context) {
 	known := func(runID, deployment string) bool { return explicit[runID+"/"+deployment] }
 	for ctx.Err() == nil {
 		var candidates []stateview.Deployer
-		changed := ctl.term.Watch(fsm.TopicDeployments, func(m *state.Machine) {
-			if m.Has(rules.Reservation) {
-				candidates = stateview.PossiblyIdle(m, known)
-			}
-		})
+		changed := ctl.term.Watch(fsm.TopicDeployments, func(m *state.Machine) { candidates = stateview.PossiblyIdle(m, known) })
 		retryAt := time.Time{}
 		for _, d := range candidates {
 			if specifiesCPU(d) {
@@ -221,9 +217,6 @@ func compareSignatures(ctx context.Context, t *leader.Term, check deploy.Check) 
 	// imported model is adapted instead, because users have little control over its input order and datatypes. So is a
 	// version that drops inputs, because its clients need a layout anyway.
 	canAdapt := inherited != nil || check.Current.Runtime != "" || check.Config.Model.Runtime != ""
-	t.View(func(m *state.Machine) {
-		canAdapt = canAdapt && stateview.SupportsLayout(m, check.Current, t.OutdatedServers(edition.ImportedModels)...)
-	})
 	difference := current.Difference(candidate)
 	if dropsInputs := protocol.DropsInputs(current, candidate); canAdapt || dropsInputs {
 		layout, err = protocol.InheritLayout(current, candidate, inherited, check.Config.Tried())
@@ -278,7 +271,7 @@ func checkRoutingKey(ctx context.Context, t *leader.Term, config *workflow.Deplo
 	case similar != "":
 		return fmt.Sprintf("by: the model has no input %q; did you mean %q? For a further column of the requests, list it in 'keep' too",
 			config.By, similar), ""
-	case t.Has(rules.DeployWarnings):
+	default:
 		return "", fmt.Sprintf("by: %q is not an input of the model, so requests that do not send it are routed at random", config.By)
 	}
 	return "", ""

@@ -4,7 +4,6 @@ import (
 	"cmp"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/state/rules"
 )
 
 // noteMissingGateways adds a warning to deploy steps that are finishing if no gateway is available. If only some gateways
@@ -12,7 +11,7 @@ import (
 // missing one.
 func (ctl *Controller) noteMissingGateways(steps []*weirv1.Deploying) {
 	gateways := ctl.routing.Gateways()
-	replacesEndpoint := len(gateways.Missing) > 0 && len(gateways.Available) > 0 && ctl.term.Has(rules.AvailableEndpoint)
+	replacesEndpoint := len(gateways.Missing) > 0 && len(gateways.Available) > 0
 	for _, step := range steps {
 		step.Problem = cmp.Or(gateways.Problem(), step.Problem)
 		if replacesEndpoint {

@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// Grace is how long a gateway gets to apply a table if its agent is of an earlier release and sends no confirmations.
-const Grace = time.Second
+// grace is how long an agent waits for its gateway to apply a table.
+const grace = time.Second
 
 // Tracker holds the newest routing table's index and the gateways' confirmations. Create it with New.
 type Tracker struct {
@@ -91,7 +91,7 @@ func (g *Gateway) Applied(index uint64) {
 	g.tracker.mu.Lock()
 	defer g.tracker.mu.Unlock()
 	g.hasConfirmed = true
-	if time.Since(g.tracker.publishedAt) >= Grace {
+	if time.Since(g.tracker.publishedAt) >= grace {
 		// After this time, an agent sends a confirmation even if its gateway is not running. The next heartbeat shows
 		// whether the gateway is running.
 		g.isResponding = false
@@ -133,25 +133,15 @@ func (g *Gateway) Disconnect() {
 func (t *Tracker) Await(ctx context.Context, entry uint64) (lagging []string) {
 	built := t.waitFor(ctx, &t.builtIndex, entry)
 	t.mu.Lock()
-	table, graceEnds, gateways := t.table, t.publishedAt.Add(Grace), slices.Collect(maps.Keys(t.gateways))
+	table, gateways := t.table, slices.Collect(maps.Keys(t.gateways))
 	t.mu.Unlock()
-	graceCtx, cancel := context.WithDeadline(ctx, graceEnds)
-	defer cancel()
 	for _, g := range gateways {
-		if built && (t.waitFor(graceCtx, &g.applied, table) || g.isAssumedCurrent(graceEnds) || t.waitFor(ctx, &g.applied, table)) {
-			continue
+		if !built || !t.waitFor(ctx, &g.applied, table) {
+			lagging = append(lagging, g.node)
 		}
-		lagging = append(lagging, g.node)
 	}
 	slices.Sort(lagging)
 	return slices.Compact(lagging)
-}
-
-// isAssumedCurrent reports whether the gateway cannot confirm a table and its grace period has expired.
-func (g *Gateway) isAssumedCurrent(graceEnds time.Time) bool {
-	g.tracker.mu.Lock()
-	defer g.tracker.mu.Unlock()
-	return !g.hasConfirmed && !time.Now().Before(graceEnds)
 }
 
 // waitFor reports whether p reaches index before ctx is canceled.

@@ -29,12 +29,6 @@ func TestAwait(t *testing.T) {
 			a.Applied(9)
 			after(time.Millisecond, b.Disconnect)
 		}, wantElapsed: time.Millisecond},
-		"an earlier release cannot confirm": {events: func(tracker *Tracker, a, b *Gateway) {
-			tracker.Connect("old")
-			tracker.Built(9, 9)
-			a.Applied(9)
-			b.Applied(9)
-		}, wantElapsed: Grace},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -75,21 +75,17 @@ func (s *Manager) Run(ctx context.Context) {
 	defer s.store.FollowServing() // Detach changes; the next term starts from scratch.
 	for ctx.Err() == nil {
 		start := time.Now()
-		var has bool
 		var needed int
 		changed := s.term.Watch(fsm.TopicServing, func(m *state.Machine) {
-			has = m.Has(rules.Pools)
-			if has {
-				s.applyChanges(m, changes.Take())
-				needed = m.MinSharedPoolSize()
-			}
+			s.applyChanges(m, changes.Take())
+			needed = m.MinSharedPoolSize()
 		})
 		if s.accessChanged() {
 			s.term.ReconnectStreams() // Processes receive the rules in the first message of a stream.
 		}
 		s.rebalance()
 		wakeAt := time.Time{}
-		if has && needed == 0 {
+		if needed == 0 {
 			wakeAt = s.idleAt()
 			if wakeAt.After(start) {
 				needed = 1
@@ -97,11 +93,9 @@ func (s *Manager) Run(ctx context.Context) {
 				wakeAt = time.Time{}
 			}
 		}
-		if has {
-			if err := s.decide(ctx, needed); err != nil {
-				s.term.Logger().Debug("serving: entry rejected", "error", err)
-				wakeAt = start.Add(time.Second)
-			}
+		if err := s.decide(ctx, needed); err != nil {
+			s.term.Logger().Debug("serving: entry rejected", "error", err)
+			wakeAt = start.Add(time.Second)
 		}
 		if next := s.sizeOverflow(ctx, start); !next.IsZero() {
 			wakeAt = next
@@ -393,10 +387,8 @@ func (s *Manager) rebalance() {
 	for _, pool := range s.pools {
 		for _, process := range slices.Concat(pool.Processes, pool.AfterHandover.GetProcesses()) {
 			live[process.TaskId] = true
-			if process.Frames {
-				s.process(process.TaskId).resize(modelMemory(pool.Resources))
-				s.process(process.TaskId).setPeers(process.TaskId, pool.Pool)
-			}
+			s.process(process.TaskId).resize(modelMemory(pool.Resources))
+			s.process(process.TaskId).setPeers(process.TaskId, pool.Pool)
 		}
 	}
 	for id, proc := range s.processes {
@@ -429,9 +421,7 @@ func (s *Manager) place(deployment string) {
 			}
 		}
 		for _, process := range holders {
-			if process.Frames {
-				desired[process.TaskId] = append(desired[process.TaskId], request.Versions...)
-			}
+			desired[process.TaskId] = append(desired[process.TaskId], request.Versions...)
 		}
 	}
 	for _, id := range s.assigned[deployment] {

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/internal/taskscope"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/serve/auth"
 	"github.com/weir-ml/weir/internal/serve/route"
@@ -221,18 +220,6 @@ func TestCrashesOfTheOldImageDoNotAbortItsReplacement(t *testing.T) {
 	s.mustApply(&weirv1.Entry{Command: &weirv1.Entry_TaskStatus{TaskStatus: crash}})
 	s.load()
 	s.wantServed("v1 deployment/a on pods new")
-}
-
-func TestPodCannotAskForPlainRequests(t *testing.T) {
-	s := newChart(t, edition.Newest)
-	s.deploy("a", 1, `, "image": "x"`)
-	s.load()
-	for _, frames := range []bool{false, true} {
-		err := taskscope.CheckHello(s.machine, &weirv1.TaskHello{TaskId: s.wantServed("v1 deployment/a on pods x"), Frames: frames})
-		if (err == nil) != frames {
-			t.Errorf("a hello with frames=%v: %v", frames, err)
-		}
-	}
 }
 
 func TestStoppingAgentServesUntilItsSuccessorHasLoaded(t *testing.T) {

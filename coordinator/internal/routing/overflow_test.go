@@ -58,12 +58,6 @@ func TestOverflowPoolTakesOnlyFreeMemory(t *testing.T) {
 	}
 }
 
-func TestOverflowPoolIsNotRoutedToWhileANodeIsOutdated(t *testing.T) {
-	if s := newHarness(t, 1<<30); route.OverflowPool(s.table) != nil {
-		t.Error("the routing table has the overflow pool, although the node has edition 2")
-	}
-}
-
 func TestOverflowProcessYieldsToADeployment(t *testing.T) {
 	s := newHarness(t, 1<<30)
 	s.apply(&weirv1.Entry{Command: &weirv1.Entry_NodeJoined{NodeJoined: &weirv1.Node{

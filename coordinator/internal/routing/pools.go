@@ -80,12 +80,6 @@ func (s *Manager) readiness(deployment string, request stateview.LoadRequest, ve
 		problem = fmt.Sprintf("%d serving processes exited while loading the model; the last one %s", crashes.count, wording.Plain.Exit(crashes.last))
 	}
 	for _, process := range pool.Processes {
-		if !process.Frames {
-			if pool.ReadyVersions[process.TaskId] == version.Version {
-				ready++
-			}
-			continue
-		}
 		proc := s.processes[process.TaskId]
 		if proc == nil {
 			continue

@@ -28,7 +28,6 @@ import (
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/gangplan"
-	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
 )
@@ -269,9 +268,6 @@ func (s *Scheduler) recordHeads(ctx context.Context, now time.Time) {
 }
 
 func (s *Scheduler) record(ctx context.Context, entry *weirv1.Entry) {
-	if !s.term.Has(rules.Queue) {
-		return
-	}
 	if err := s.term.Commit(ctx, entry); err != nil && ctx.Err() == nil {
 		s.term.Logger().Info("cannot save the queue state for the next leader", "error", err)
 	}

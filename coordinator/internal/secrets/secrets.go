@@ -24,7 +24,6 @@ import (
 	"github.com/weir-ml/weir/internal/security/vault"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/access"
-	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
 	"google.golang.org/grpc/codes"
@@ -314,7 +313,7 @@ func (r *Rotator) resealLoop(ctx context.Context) {
 func (r *Rotator) storeEarlier(ctx context.Context) error {
 	var stored *weirv1.Secret
 	r.term.View(func(m *state.Machine) { stored = m.Directory().Secret(rbac.Cluster, access.EarlierSecrets) })
-	if !r.term.Has(rules.StoredRotations) || !r.term.Keyring().HasApplied(CurrentRotation(r.term)) {
+	if !r.term.Keyring().HasApplied(CurrentRotation(r.term)) {
 		return nil
 	}
 	next, err := r.term.Keyring().SealEarlier(stored)

@@ -25,7 +25,6 @@ import (
 	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/gangplan"
-	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/internal/wait/timescale"
@@ -113,7 +112,7 @@ func (l *Lookups) Pending(m *state.Machine, runs []gangplan.Source) (pending []s
 // Reuse commits cached outputs for waiting steps. It reports whether there was a hit, which makes the scheduler's view
 // stale.
 func Reuse(ctx context.Context, t *leader.Term, lookups *Lookups, pending []stateview.StepResult) (reused bool) {
-	if len(pending) == 0 || !t.Has(rules.Reuse) || time.Now().Before(lookups.pausedUntil) {
+	if len(pending) == 0 || time.Now().Before(lookups.pausedUntil) {
 		return false
 	}
 	found := lookUp(ctx, t, lookups, pending)
@@ -242,7 +241,7 @@ func isStored(ctx context.Context, t *leader.Term, value string) (bool, error) {
 // settings.
 func Record(ctx context.Context, t *leader.Term, taskID string) {
 	id, err := taskid.Parse(taskID)
-	if err != nil || !t.Has(rules.Reuse) {
+	if err != nil {
 		return
 	}
 	var entry cacheEntry

@@ -12,23 +12,12 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/security/scope"
-	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )
 
 // This file restricts a task's reports to the task's own run. User code can read the token of a task in a pod, so that
 // task's reports may be forged (EN5).
-
-// CheckHello rejects a serving pod that claims not to support frames. Gateways would send plain HTTP requests to whichever
-// address it reports, and return the responses to its callers. Only the first release lacks frames, and it had no pods.
-func CheckHello(m *state.Machine, hello *weirv1.TaskHello) error {
-	o, err := m.FindTask(hello.GetTaskId())
-	if err == nil && o.Deployment != nil && !hello.Frames && m.Node(o.Task.Node).GetEngine() == "kubernetes" {
-		return status.Errorf(codes.PermissionDenied, "task %s: a serving pod must support frames", hello.TaskId)
-	}
-	return nil
-}
 
 // CheckTraining rejects a report about the training job of another run.
 func CheckTraining(taskID string, report *weirv1.TaskReport) error {

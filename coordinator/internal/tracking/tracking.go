@@ -226,12 +226,7 @@ func (tr *Tracker) CreateRun(ctx context.Context, run *weirv1.Run, request strin
 
 // Log updates a run. An update that finishes the run also commits the last value of each metric.
 func (tr *Tracker) Log(ctx context.Context, log *weirv1.RunLog) error {
-	if !tr.term.Has(rules.LateParent) {
-		log.Parent = nil // Only the tag is set, which is all that MLflow's client reads.
-	}
-	if tr.term.Has(rules.ScriptResults) {
-		log.TaskId = auth.CallOf(ctx).LoggingTask
-	}
+	log.TaskId = auth.CallOf(ctx).LoggingTask
 	if workflow.RunEnded(log.State) {
 		last, err := tr.finder.For(tr.term).LatestMetrics(ctx, log.RunId)
 		if err != nil {
@@ -321,9 +316,6 @@ func (tr *Tracker) Settle(ctx context.Context) {
 	committed := make(map[string]uint64)
 	for ctx.Err() == nil {
 		wait.Until(ctx, nil, time.Now().Add(settleInterval))
-		if !tr.term.Has(rules.Logged) {
-			continue
-		}
 		for id, numWrites := range committed {
 			if tr.finder.MarkSettled(id, numWrites) {
 				tr.forget(id)

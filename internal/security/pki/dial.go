@@ -24,7 +24,7 @@ type Dialer struct {
 	Protocols []string
 	// AlwaysTLS requires TLS for local connections too.
 	AlwaysTLS bool
-	// AllowPlaintext reports whether the peer may run a release without TLS. If so, a failed handshake falls back to
+	// AllowPlaintext reports whether the peer may have no certificate. If so, a failed handshake falls back to
 	// plaintext. Default: never.
 	AllowPlaintext func() bool
 	// Dial opens connections. Default: TCP.
@@ -51,7 +51,7 @@ func (d Dialer) Connect(ctx context.Context, address string) (net.Conn, error) {
 	isRefused := errors.Is(err, ErrUntrusted) || errors.Is(err, ErrNotValidNow)
 	if isRefused || ctx.Err() != nil || errors.Is(err, os.ErrDeadlineExceeded) || d.AllowPlaintext == nil || !d.AllowPlaintext() {
 		if isPlaintextPeer(err) {
-			err = errors.New("the peer is stopping or does not use TLS; if it runs an earlier release of Weir, upgrade it first")
+			err = errors.New("the peer is stopping or does not use TLS; if it runs a release of Weir before 1.3.0, stop and upgrade it")
 		}
 		return nil, fmt.Errorf("cannot establish a TLS connection to %s: %w", address, err)
 	}

@@ -9,7 +9,6 @@ import (
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/deploy"
@@ -53,10 +52,8 @@ func FollowerUpdates(m *state.Machine) (checks []deploy.Check, hasMore bool) {
 
 // followerSettings makes an automatic deploy keep all settings, so that it does not undo a later `deployment scale`.
 func followerSettings(m *state.Machine, config *workflow.DeployConfig) {
-	if m.Has(rules.KeptSettings) {
-		config.Keep, config.Drift = workflow.UnnamedSettings("{}"), nil
-		m.KeepSettings(config)
-	}
+	config.Keep, config.Drift = workflow.UnnamedSettings("{}"), nil
+	m.KeepSettings(config)
 	if d := m.DeploymentByName(cmp.Or(config.Name, config.Model.Name)); d.GetShards() > 0 {
 		config.Shards = max(config.Shards, int(d.Shards)) // The table may have outgrown the setting.
 	}
@@ -120,7 +117,7 @@ func AcceptSpikes(m *state.Machine, trainingID string) (uint64, error) {
 	if err != nil || !workflow.MayReadStream(run, step) {
 		return 0, errors.New("hold_on_spike: it applies only to a training job that reads a stream; remove the setting")
 	}
-	return rules.Last(step.Stream.GetSpikes()).GetLastSegment(), m.CheckFeature("hold_on_spike", rules.StreamAccounts, edition.SegmentLosses)
+	return rules.Last(step.Stream.GetSpikes()).GetLastSegment(), nil
 }
 
 // StreamOf returns the stream of a training job, or nil. The caller must not modify it.

@@ -5,18 +5,11 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/schedule"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/serve/route"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/deploy"
 	"github.com/weir-ml/weir/internal/state/proc"
-	"github.com/weir-ml/weir/internal/state/rules"
 )
-
-// supportsOverflow reports whether all coordinators and nodes know the overflow pool.
-func supportsOverflow(m *state.Machine) bool {
-	return m.Has(rules.OverflowPool) && m.Edition().Has(edition.OverflowPool)
-}
 
 // OverflowCapacity describes the memory, in bytes, that the process of the overflow pool has and can get.
 type OverflowCapacity struct {

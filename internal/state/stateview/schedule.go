@@ -15,7 +15,7 @@ import (
 // DueBackfills returns copies of the schedules whose backfills can start another run.
 func DueBackfills(m *state.Machine) []*weirv1.Schedule {
 	return rules.CloneMatching(m.VisibleSchedules(), func(s *weirv1.Schedule) bool {
-		return intervals.HasTimesLeft(s.Backfill) && len(s.Backfill.Active) < int(s.Backfill.Concurrency) && !isUnmigrated(m, s) &&
+		return intervals.HasTimesLeft(s.Backfill) && len(s.Backfill.Active) < int(s.Backfill.Concurrency) && !isUnmigrated(s) &&
 			m.FullDownstream(s) == nil
 	})
 }
@@ -84,7 +84,7 @@ func DueFirings(m *state.Machine) (due []Due) {
 		oldest := func(notBefore time.Time) Due {
 			return Due{
 				Schedule: s.Name, Team: s.Team, User: s.User, Firing: proto.CloneOf(s.Waiting[0]), Request: proto.CloneOf(s.Request),
-				Unmigrated: isUnmigrated(m, s), Names: rules.CloneAll(s.Names), Starts: s.Starts, Earlier: s.Earlier, NotBefore: notBefore,
+				Unmigrated: isUnmigrated(s), Names: rules.CloneAll(s.Names), Starts: s.Starts, Earlier: s.Earlier, NotBefore: notBefore,
 				CreatedAt: s.CreatedAt.AsTime(), LiveInputs: s.LiveInputs,
 			}
 		}
@@ -93,7 +93,7 @@ func DueFirings(m *state.Machine) (due []Due) {
 		case !m.HasActiveRun(s):
 			due = append(due, oldest(time.Time{}))
 		case s.Overlap == workflow.OverlapReplace && m.IsCurrentFiring(s.Waiting[0]) && m.HasCurrentRun(s) && !workflow.RunEnded(run.State) && !run.Cancelling:
-			due = append(due, Due{Schedule: s.Name, Replaces: s.RunId, Unmigrated: isUnmigrated(m, s)})
+			due = append(due, Due{Schedule: s.Name, Replaces: s.RunId, Unmigrated: isUnmigrated(s)})
 		case s.Waiting[0].DeadlineAt != nil:
 			due = append(due, oldest(s.Waiting[0].DeadlineAt.AsTime()))
 		}
@@ -142,12 +142,10 @@ func isBacklogFull(m *state.Machine, s *weirv1.Schedule) bool {
 
 // UnmigratedSchedules returns copies of the schedules that have no authority yet, once the format supports one.
 func UnmigratedSchedules(m *state.Machine) []*weirv1.Schedule {
-	return rules.CloneMatching(m.VisibleSchedules(), func(s *weirv1.Schedule) bool { return isUnmigrated(m, s) })
+	return rules.CloneMatching(m.VisibleSchedules(), isUnmigrated)
 }
 
-func isUnmigrated(m *state.Machine, s *weirv1.Schedule) bool {
-	return m.Has(rules.ScheduleOwners) && s.Authority == nil
-}
+func isUnmigrated(s *weirv1.Schedule) bool { return s.Authority == nil }
 
 // SuspendedSchedules returns the names of the suspended schedules, sorted.
 func SuspendedSchedules(m *state.Machine) (names []string) {

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/serve/route"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/access"
@@ -183,20 +182,6 @@ func measuresOf(d *weirv1.Deployment) *weirv1.Measures {
 	return measures
 }
 
-// SupportsLayout reports whether the version that replaces current may have a layout. Any node may be running the
-// deployment's processes, unless current has a layout too; see editionOf in package state.
-//
-// outdated lists the serving processes that do not announce support for layouts. They may be of any earlier release,
-// because an upgraded agent may not have replaced the processes on its node yet.
-func SupportsLayout(m *state.Machine, current *weirv1.ServedVersion, outdated ...string) bool {
-	awaitsReplacement := func(taskID string) bool {
-		o, err := m.FindTask(taskID)
-		return err == nil && edition.Edition(m.Node(o.Task.Node).GetEdition()) > edition.Third
-	}
-	return m.Has(rules.Layouts) &&
-		(current.GetLayout() != nil || (m.Edition().Has(edition.ImportedModels) && !slices.ContainsFunc(outdated, awaitsReplacement)))
-}
-
 // poolOf returns the name of the pool that serves a deployment.
 func poolOf(d *weirv1.Deployment) string {
 	if d.Pool != "" {
@@ -245,17 +230,15 @@ type ServingPool struct {
 	// Desired is the desired number of processes, and Resources is the reservation of each.
 	Desired   int
 	Resources *weirv1.Resources
-	// ReadyVersions holds, by task id, the version served by each process without the frame protocol.
-	ReadyVersions map[string]uint64
 	// AfterHandover is the pool with each leaving process replaced by its successor. It is nil until a successor has joined.
 	AfterHandover *weirv1.Pool
 }
 
 // PoolOf returns the pool with the name that routes use, with its joined processes, or nil if it does not exist. The
-// overflow pool exists as soon as the cluster supports it, which is how gateways learn that they may use it.
+// overflow pool always exists, which is how gateways learn that they may use it.
 func PoolOf(m *state.Machine, name string) *ServingPool {
 	d := m.PoolNamed(name)
-	if d == nil && name == route.Overflow && supportsOverflow(m) {
+	if d == nil && name == route.Overflow {
 		return &ServingPool{Pool: &weirv1.Pool{Name: name}}
 	}
 	if d == nil || !deploy.HasOwnProcesses(d) {
@@ -272,23 +255,20 @@ func PoolOf(m *state.Machine, name string) *ServingPool {
 	}
 	pool := &ServingPool{
 		Pool: &weirv1.Pool{Name: name, Sharded: deploy.IsSharded(d)}, Desired: int(generation.Size),
-		Resources: proto.CloneOf(resources), ReadyVersions: make(map[string]uint64),
+		Resources: proto.CloneOf(resources),
 	}
 	var newest []*weirv1.ServingProcess // the newest process of each slot
 	for _, task := range generation.Tasks(d) {
-		if task.State != weirv1.TaskState_TASK_STATE_RUNNING || task.Address == "" {
+		if task.State != weirv1.TaskState_TASK_STATE_RUNNING || task.Address == "" || !task.Frames { // A stored task may predate frames.
 			continue
 		}
-		process := &weirv1.ServingProcess{TaskId: task.Id, Node: task.Node, Address: task.Address, Frames: task.Frames, Certificate: task.Certificate}
+		process := &weirv1.ServingProcess{TaskId: task.Id, Node: task.Node, Address: task.Address, Frames: true, Certificate: task.Certificate}
 		if last := len(newest) - 1; last >= 0 && route.Slot(newest[last].TaskId) == int(task.Index) {
 			newest[last] = process
 			continue
 		}
 		pool.Processes = append(pool.Processes, process)
 		newest = append(newest, process)
-		if !task.Frames {
-			pool.ReadyVersions[task.Id] = d.ReadyVersions[slices.Index(d.Tasks, task)]
-		}
 	}
 	if !slices.Equal(pool.Processes, newest) {
 		pool.AfterHandover = &weirv1.Pool{Name: name, Sharded: pool.Sharded, Processes: newest}
@@ -334,19 +314,6 @@ func nameOfPool(d *weirv1.Deployment) string {
 	return route.DedicatedPool(d.Name)
 }
 
-// legacyDeployment returns a copy of a deployment for processes of the first release, which expect the desired version
-// in its top-level fields.
-func legacyDeployment(d *weirv1.Deployment) *weirv1.Deployment {
-	d = proto.CloneOf(d)
-	if next := d.Next.GetVersion(); next != nil {
-		d.Model = next.Model
-		d.Version = next.Version
-		d.Prefix = next.Prefix
-		d.Digest = next.Digest
-	}
-	return d
-}
-
 // ServingTask returns the serving task with the given id, or nil.
 func ServingTask(m *state.Machine, id string) *weirv1.Task {
 	if o, err := m.FindTask(id); err == nil && o.Deployment != nil {
@@ -367,7 +334,7 @@ type ShardNeed struct {
 // shards. It returns nil if no number fits, or if the version is not the deployment's pending version.
 func PlanShards(m *state.Machine, need ShardNeed) *weirv1.PoolSize {
 	d := m.DeploymentByName(need.Deployment)
-	if d.GetNext() == nil || !deploy.SameVersion(d.Next.Version, need.Version) || !m.Has(rules.Shards) || !m.Edition().Has(edition.ShardedServing) {
+	if d.GetNext() == nil || !deploy.SameVersion(d.Next.Version, need.Version) {
 		return nil
 	}
 	for shards := max(d.Next.Shards, 1); shards <= route.MaxShards; shards++ {

@@ -36,9 +36,6 @@ type Task struct {
 	Yield *weirv1.Yield
 	// Stream is set for the workers of a streaming training job.
 	Stream *weirv1.Stream
-	// Deployment is set for a process that can serve only one deployment, like the processes of the first release. Other
-	// processes get their models through routes; see Served.
-	Deployment *weirv1.Deployment
 	// Secrets lists the secrets of Team that the task passes to user code.
 	Secrets []*weirv1.SecretUse
 	Team    string
@@ -59,12 +56,11 @@ func TaskOf(m *state.Machine, taskID string) (Task, error) {
 	if o.Step != nil {
 		task.Spec.Gang, task.Spec.Job = gangPosition(m, o.Run, o.Step, o.ID), jobInfo(o)
 		task.Spec.SoftwareCheck, task.Spec.StallCheck = softwareCheck(o), m.StallCheck(o.Step)
-		task.Spec.ReportsGpuFailures = o.Task.Resources.GetGpus() > 0 && m.Has(rules.FailedGPUs)
+		task.Spec.ReportsGpuFailures = o.Task.Resources.GetGpus() > 0
 		task.Spec.ExcludedGpus = proc.ExcludedGPUs(o.Run, o.Task.Node)
-		task.Spec.ReportsTiming = proc.IsTraining(o.Step) && m.Has(rules.Stragglers)
-		task.Spec.ReportsFootprint = proc.IsTraining(o.Step) && m.Has(rules.Footprints)
-		task.Spec.ReportsSpikes = proc.IsTraining(o.Step) && m.Has(rules.Spikes)
-		task.Spec.ReportsWarnings = proc.IsTraining(o.Step) && m.Has(rules.TaskWarnings)
+		if proc.IsTraining(o.Step) {
+			task.Spec.ReportsTiming, task.Spec.ReportsFootprint, task.Spec.ReportsSpikes, task.Spec.ReportsWarnings = true, true, true, true
+		}
 		task.Spec.Replay = replayPlan(o)
 		if o.ID.Role == weirv1.Role_ROLE_WORKER {
 			task.Spec.Precedents, task.Spec.Period = m.Precedents(o.Run, o.Step), m.Period(o.Run, o.Step)
@@ -73,7 +69,7 @@ func TaskOf(m *state.Machine, taskID string) (Task, error) {
 			task.Spec.WholeOutputs = inlineOutputs(m, o.Run)
 		}
 	}
-	if o.Run != nil && m.Has(rules.Rollouts) { // Earlier formats do not delete the files that a task writes when these are set.
+	if o.Run != nil {
 		task.Spec.RunNumber, task.Spec.Workflow = o.Run.Number, o.Run.Workflow
 	}
 	if o.Deployment != nil {
@@ -108,12 +104,7 @@ func TaskUpdates(m *state.Machine, taskID string) (Task, error) {
 }
 
 func updatesOf(m *state.Machine, o proc.Ref) (task Task) {
-	switch {
-	case o.Deployment != nil:
-		if !o.Task.Frames {
-			task.Deployment = legacyDeployment(o.Deployment)
-		}
-	case o.ID.Role != weirv1.Role_ROLE_COMMAND:
+	if o.Deployment == nil && o.ID.Role != weirv1.Role_ROLE_COMMAND {
 		task.Assignment, task.Checkpoint = m.AssignmentOf(o), proto.CloneOf(o.Step.Checkpoint)
 		if o.ID.Role == weirv1.Role_ROLE_WORKER {
 			task.Yield, task.Stream = proto.CloneOf(o.Step.Yield), proto.CloneOf(o.Step.Stream)
@@ -404,7 +395,7 @@ func LoggingCaller(m *state.Machine, taskID string) (caller rbac.Caller, run str
 func HasJoined(m *state.Machine, hello *weirv1.TaskHello) bool {
 	o, err := m.FindTask(hello.GetTaskId())
 	return err == nil && o.Task.State == weirv1.TaskState_TASK_STATE_RUNNING && o.Task.CpuClass != "" &&
-		o.Task.Address == hello.Address && o.Task.Pid == hello.Pid && (o.Task.Frames == hello.Frames || !m.Has(rules.Pools))
+		o.Task.Address == hello.Address && o.Task.Pid == hello.Pid && o.Task.Frames == hello.Frames
 }
 
 // SessionTask is a task that is expected to keep a session with the leader.

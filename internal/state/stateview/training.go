@@ -9,7 +9,6 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/proc"
-	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/internal/state/topology"
 	"github.com/weir-ml/weir/internal/transport/linkfail"
@@ -120,7 +119,7 @@ func TrainingStatusOf(m *state.Machine, trainingID string) (status TrainingStatu
 	status.Needed = map[weirv1.Role]int{weirv1.Role_ROLE_WORKER: topology.MinWorkers(step), weirv1.Role_ROLE_PS: 1}
 	for i := range status.Tasks {
 		t := &status.Tasks[i]
-		t.Redundant = m.Has(rules.Late) && len(step.Assignment.Copies) > 0 && responsive[t.Role] > status.Needed[t.Role]
+		t.Redundant = len(step.Assignment.Copies) > 0 && responsive[t.Role] > status.Needed[t.Role]
 	}
 	return status, true
 }

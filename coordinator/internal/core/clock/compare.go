@@ -23,7 +23,6 @@ type outcome int
 const (
 	unreachable        outcome = iota
 	measured                   // peer.offset is set
-	olderRelease               // it responds, but does not report its clock
 	invalidCertificate         // its certificate is not valid at the leader's time
 )
 
@@ -60,15 +59,7 @@ func (c comparison) support(offset time.Duration) (count int) {
 func (c comparison) isMajority(count int) bool { return 2*count > len(c)+1 }
 
 // isDecided reports whether the peers that have not responded are too few to outvote the leader.
-func (c comparison) isDecided() bool {
-	count := c.support(0)
-	for _, p := range c {
-		if p.outcome == olderRelease {
-			count++
-		}
-	}
-	return c.isMajority(count)
-}
+func (c comparison) isDecided() bool { return c.isMajority(c.support(0)) }
 
 // successors returns the peers that should lead instead, if any. jump is how far the leader's clock has jumped since its
 // last comparison.

@@ -7,9 +7,6 @@ import (
 	"strings"
 	"sync"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
 	"github.com/weir-ml/weir/internal/control"
@@ -65,8 +62,6 @@ func (p *poller) poll(ctx context.Context, members []*weirv1.Coordinator, isEnou
 
 func (p *poller) peerOf(id string, response *weirv1.MemberStatus, err error) peer {
 	switch {
-	case status.Code(err) == codes.Unimplemented:
-		return peer{id: id, outcome: olderRelease}
 	case err != nil && strings.Contains(err.Error(), pki.ErrNotValidNow.Error()): // gRPC keeps only the text of a dial error.
 		return peer{id: id, outcome: invalidCertificate}
 	case err != nil || response.Id != id:

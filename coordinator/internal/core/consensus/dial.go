@@ -62,14 +62,10 @@ func (n *Node) dialPeer(ctx context.Context, id string) (net.Conn, error) {
 // isPeer reports whether Raft may use a connection for the peer with this id. Raft itself does not check which server
 // responds, so it would count one coordinator twice toward a majority (K10).
 //
-// At a recorded address, any coordinator that has no other place in Raft's configuration is accepted. It may run a release
-// without certificates, or have joined at the peer's address under an earlier release, and the quorum may depend on it.
+// At a recorded address, any coordinator that has no other place in Raft's configuration is accepted. It may have
+// joined at the peer's address under an earlier release, and the quorum may depend on it.
 func (n *Node) isPeer(conn net.Conn, id string, isRecorded bool) bool {
-	tlsConn, ok := conn.(*tls.Conn)
-	if !ok {
-		return isRecorded
-	}
-	name := tlsConn.ConnectionState().PeerCertificates[0].Subject.CommonName // The handshake has verified the certificate.
+	name := conn.(*tls.Conn).ConnectionState().PeerCertificates[0].Subject.CommonName // The handshake has verified the certificate.
 	if name == id {
 		return true
 	}

@@ -121,10 +121,7 @@ func (n *Node) requestMembership(ctx context.Context, isNew bool, extraAddresses
 		Format: state.Format,
 	}
 	n.store.View(func(m *state.Machine) { request.AppliedIndex = m.Index() })
-	response, err := n.joinOwnTimeline(ctx, client, request)
-	if err == nil && response.GetSealed() {
-		err = n.latch.close()
-	}
+	_, err = n.joinOwnTimeline(ctx, client, request)
 	return err
 }
 

@@ -12,7 +12,6 @@ import (
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/access"
-	"github.com/weir-ml/weir/internal/state/rules"
 )
 
 // archiveSource implements logarchive.Source.
@@ -38,9 +37,6 @@ func (s archiveSource) Freeze() (head logarchive.Head, frozen io.WriterTo, err e
 func (s archiveSource) headOf(m *state.Machine) (head logarchive.Head, err error) {
 	if s.node.DivergedAt() != 0 {
 		return head, errDiverged
-	}
-	if !m.Has(rules.LogArchive) {
-		return head, nil
 	}
 	head = logarchive.Head{
 		Index: m.Index(), Term: s.node.raft.CurrentTerm(), Archive: m.LogArchive(), Incarnation: m.Incarnation(),

@@ -68,9 +68,9 @@ type Node struct {
 	logger  *slog.Logger
 
 	// Open sets these, and then opened.
-	latch      *tlsLatch
 	raft       *raft.Raft
 	disk       *retryingStorage
+	stable     raft.StableStore
 	canary     func() error // see Storage
 	transport  *serialTransport
 	leaderLost chan struct{} // signaled when a peer closes a connection or this node steps down; see adaptTimeouts
@@ -128,9 +128,7 @@ func (n *Node) DiskError() error { return n.disk.lastError() }
 
 // NewClient returns a client that calls other coordinators with this one's credentials.
 func (n *Node) NewClient(addresses ...string) (*control.Client, error) {
-	return control.New(control.Config{
-		Addresses: addresses, CurrentToken: n.ring.Current, Keys: n.certs.Keys, AllowPlaintext: n.MayHaveOlderPeers, Dial: n.cfg.Dial,
-	})
+	return control.New(control.Config{Addresses: addresses, CurrentToken: n.ring.Current, Keys: n.certs.Keys, Dial: n.cfg.Dial})
 }
 
 // Leader returns the id of the leader, or "" if none is known. While Raft's main loop waits for the disk, it still names the
@@ -213,7 +211,7 @@ func (n *Node) Open(ctx context.Context, listener net.Listener) (closeRaft func(
 	if err := storage.verify(); err != nil {
 		return nil, errors.Join(fmt.Errorf("coordinator: %s: %w", n.cfg.Directory, err), closeStorage())
 	}
-	n.latch = newTLSLatch(storage.Stable)
+	n.stable = storage.Stable
 	n.savedTimeline = loadTimeline(storage.Stable)
 	create, err := n.findCluster(ctx, storage) // This may block indefinitely, so call it before starting the transport, which would queue RPCs.
 	if err != nil {
@@ -254,9 +252,6 @@ func (n *Node) Open(ctx context.Context, listener net.Listener) (closeRaft func(
 		return fail(fmt.Errorf("start raft: %w", cmp.Or(n.store.NewerError(), withReplacementAdvice(err))))
 	}
 	transport.respondToHeartbeats(n.raft.CurrentTerm)
-	if err := n.latchTLS(); err != nil {
-		n.logger.Warn("cannot record that all coordinators have certificates; checking again after the next start", "error", err)
-	}
 	n.opened.Store(true)
 	return func() error {
 		// Wait while Raft still runs: it then resolves every future, because a leader without a quorum soon steps down.
@@ -284,11 +279,7 @@ func (n *Node) findCluster(ctx context.Context, storage *Storage) (create bool, 
 		return false, nil
 	case len(n.cfg.Join) > 0:
 		return false, n.joinCluster(ctx)
-	}
-	if err := n.latch.close(); err != nil { // Bootstrap peers, and all releases that archive their log, support TLS.
-		return false, fmt.Errorf("bootstrap log: %w", err)
-	}
-	if n.cfg.Bootstrap == nil {
+	case n.cfg.Bootstrap == nil:
 		return true, nil
 	}
 	return n.cfg.Bootstrap(ctx, storage)

@@ -12,7 +12,7 @@ import (
 // Report is one member's response to Poll.
 type Report struct {
 	Member *weirv1.Coordinator
-	// Status is nil if the member did not respond, or runs a release before 1.2.0.
+	// Status is nil if the member did not respond.
 	Status *weirv1.MemberStatus
 	// The member took its status between these times of the local clock.
 	Sent, Received time.Time

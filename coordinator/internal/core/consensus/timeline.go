@@ -19,7 +19,7 @@ import (
 )
 
 // A restored cluster has the certificates and member ids of its original. Join requests and Raft connections therefore
-// carry the timeline, and are refused if it differs (LA10). An empty timeline, as from an earlier release, matches any.
+// carry the timeline, and are refused if it differs (LA10). An empty timeline, as from a new member, matches any.
 
 const (
 	// timelineProtocol starts a pseudo-protocol in ALPN by which a dialer announces its timeline.
@@ -58,7 +58,7 @@ func (n *Node) saveTimeline(ctx context.Context) {
 		if timeline == n.savedTimeline {
 			return
 		}
-		if err := n.latch.stable.Set(timelineKey, []byte(timeline)); err != nil {
+		if err := n.stable.Set(timelineKey, []byte(timeline)); err != nil {
 			n.logger.Warn("cannot record the timeline; trying again after the next start", "error", err)
 		}
 		return
@@ -93,7 +93,7 @@ func (n *Node) raftCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate, er
 func (n *Node) CheckJoinTimeline(request *weirv1.JoinClusterRequest) error {
 	own := n.Timeline()
 	isOther := n.IsOtherTimeline(request.Timeline)
-	// An earlier release sends no timeline, but a restore has raised its indexes.
+	// A member that has not learned its timeline sends none, but a restore has raised its indexes.
 	isAhead := request.Timeline == "" && request.AppliedIndex > n.raft.LastIndex()
 	switch {
 	case isOther && control.Incarnation(request.Timeline) < control.Incarnation(own):

@@ -10,8 +10,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/weir-ml/weir/coordinator/internal/core/changefeed"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/core/keyring"
@@ -28,7 +26,6 @@ func TestRaftPortAcceptsOnlyCoordinators(t *testing.T) {
 			t.Fatal(err)
 		}
 		c := New(Config{Dial: network.Dial}, nil, fsm.New(changefeed.New(), nil), nil, certs, nil, slog.New(slog.DiscardHandler))
-		c.latch = newTLSLatch(raft.NewInmemStore())
 		listener, err := network.Listen("a:2")
 		if err != nil {
 			t.Fatal(err)
@@ -77,27 +74,13 @@ func TestRaftPortAcceptsOnlyCoordinators(t *testing.T) {
 			"a node":                           {false, certificate("ours", pki.Node), false},
 			"a coordinator of another cluster": {false, certificate("theirs", pki.Coordinator), false},
 			"no certificate":                   {false, nil, false},
-			"an older coordinator":             {true, nil, true},
+			"plaintext":                        {true, nil, false},
 		} {
 			if got := isAccepted(test.plaintext, test.cert); got != test.want {
 				t.Errorf("%s: accepted is %v", name, got)
 			}
 		}
 
-		// Closing the latch also closes existing plaintext connections.
-		old, err := network.Dial(t.Context(), "a:2")
-		if err != nil || !canEcho(old) {
-			t.Fatal("an older coordinator was rejected: ", err)
-		}
-		if err := c.latch.close(); err != nil {
-			t.Fatal(err)
-		}
-		if canEcho(old) || isAccepted(true, nil) {
-			t.Error("an older coordinator was accepted after the latch closed")
-		}
-		if !newTLSLatch(c.latch.stable).closed.Load() {
-			t.Error("the latch is open again after a restart")
-		}
 		conn, err := c.dialRaft(context.Background(), "a:2")
 		if err != nil {
 			t.Fatal("dial with TLS: ", err)

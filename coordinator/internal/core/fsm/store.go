@@ -46,6 +46,8 @@ type Store struct {
 
 	stopped      chan struct{} // closed when errNewer is set
 	formatRaised chan struct{} // signals that the state format was raised
+	converted    chan struct{} // see Converted
+	convertOnce  sync.Once
 }
 
 // Topic is a part of the state that can be watched. An entry wakes only the watchers of the topics that it affects, at
@@ -89,7 +91,7 @@ func tasksTopic(run string) Topic { return Topic{"tasks", run} }
 func New(feed *changefeed.Feed, faults *fault.Plan) *Store {
 	return &Store{
 		machine: state.New(), watchers: make(map[Topic]chan struct{}),
-		feed: feed, faults: faults, stopped: make(chan struct{}), formatRaised: make(chan struct{}, 1),
+		feed: feed, faults: faults, stopped: make(chan struct{}), formatRaised: make(chan struct{}, 1), converted: make(chan struct{}),
 	}
 }
 
@@ -225,8 +227,9 @@ func (s *Store) Snapshot() (raft.FSMSnapshot, error) {
 	if s.errNewer != nil {
 		return nil, s.errNewer
 	}
+	format := s.machine.Format()
 	frozen, err := s.machine.Freeze()
-	return Snapshot{frozen, s.faults}, err
+	return Snapshot{frozen, s.faults, func() { s.noteSnapshot(format) }}, err
 }
 
 // Freeze returns a copy of the state that can be written while entries are applied.
@@ -245,6 +248,9 @@ func (s *Store) Restore(r io.ReadCloser) error {
 		before = state.Format // At startup there is no older format on disk to replace.
 	}
 	err := s.machine.Restore(r)
+	if err == nil {
+		s.noteSnapshot(s.machine.Format())
+	}
 	s.serving.invalidate()
 	s.feed.NoteAll()
 	s.checkFormat(before, err)
@@ -257,7 +263,8 @@ func (s *Store) Restore(r io.ReadCloser) error {
 // Snapshot implements raft.FSMSnapshot for a frozen state.
 type Snapshot struct {
 	*snapshot.Frozen
-	faults *fault.Plan
+	faults   *fault.Plan
+	onStored func() // may be nil
 }
 
 func (s Snapshot) Persist(sink raft.SnapshotSink) error {
@@ -266,10 +273,24 @@ func (s Snapshot) Persist(sink raft.SnapshotSink) error {
 		return fmt.Errorf("write snapshot: %w", err)
 	}
 	s.faults.At(fault.SnapshotTaken, fault.LatestVersion)
-	return sink.Close()
+	err := sink.Close()
+	if err == nil && s.onStored != nil {
+		s.onStored()
+	}
+	return err
 }
 
 func (Snapshot) Release() {}
+
+// noteSnapshot records that a snapshot of this format is stored.
+func (s *Store) noteSnapshot(format uint32) {
+	if format >= state.OldestFormat {
+		s.convertOnce.Do(func() { close(s.converted) })
+	}
+}
+
+// Converted returns a channel that is closed once a snapshot of state.OldestFormat or a later format is stored.
+func (s *Store) Converted() <-chan struct{} { return s.converted }
 
 // NewerError returns the error that stopped the store at data of a newer release, or nil.
 func (s *Store) NewerError() error {

@@ -214,7 +214,7 @@ func (t *Term) OutdatedServers(needed edition.Edition) (taskIDs []string) {
 // ReconnectStreams ends the calls of all agents and tasks, which then reconnect.
 func (t *Term) ReconnectStreams() { t.streams.renew(t.ctx) }
 
-// AwaitRule is like Has, but waits briefly for the rule, because a new cluster needs a moment to raise its format.
+// AwaitRule is like Has, but waits briefly for the rule, because the leader needs a moment to raise the format.
 func (t *Term) AwaitRule(ctx context.Context, rule rules.Rule) bool {
 	for end := time.Now().Add(2 * consensus.FormatInterval); !t.Has(rule) && ctx.Err() == nil && time.Now().Before(end); {
 		wait.Until(ctx, nil, time.Now().Add(consensus.FormatInterval/100))
@@ -365,9 +365,6 @@ func (t *Term) ProposeAll(ctx context.Context, entries []*weirv1.Entry) ([]state
 // attachProgress adds to an entry the progress of each training job that may lose a process when the entry is applied.
 // Progress exists only in the leader's memory, and the state machine needs it for restart limits.
 func (t *Term) attachProgress(entry *weirv1.Entry) {
-	if !t.Has(rules.Wear) {
-		return
-	}
 	var lost []string
 	switch command := entry.Command.(type) {
 	case *weirv1.Entry_TaskStatus:
@@ -407,7 +404,7 @@ const ArchiveTimeout = 2 * time.Second
 // assignTeam checks the caller's permissions and sets entry.Team: to the owner of the resources that the entry names,
 // or else to the caller's team. The state machine rejects the entry if the owner changes before it is applied.
 func (t *Term) assignTeam(entry *weirv1.Entry) error {
-	if t.caller == nil || !t.Has(rules.Teams) {
+	if t.caller == nil {
 		return nil
 	}
 	team := ""

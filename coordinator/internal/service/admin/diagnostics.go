@@ -217,10 +217,6 @@ func (c *call) examineNode(ctx context.Context, node *weirv1.Node, marker string
 		}
 		return probeTarget{}, withSubject("node", node.Name, &weirv1.Examined{Check: "answer", State: enroll.Warning, Text: text})
 	}
-	if !slices.Contains(c.diagnostics.Nodes(), node.Name) {
-		return probeTarget{}, withSubject("node", node.Name,
-			&weirv1.Examined{Check: "answer", State: enroll.Unknown, Text: "the agent runs an older release that does not support diagnostics"})
-	}
 	ctx, cancel := context.WithTimeout(ctx, examineTimeout)
 	defer cancel()
 	sentAt := time.Now()

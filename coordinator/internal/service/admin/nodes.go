@@ -19,6 +19,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/internal/liveness"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/security/enroll"
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/state"
@@ -58,9 +59,6 @@ func (h Handler) UndrainNode(ctx context.Context, request *weirv1.UndrainNodeReq
 // WithholdGpu withholds one GPU of a node from new tasks, or returns it to service.
 func (h Handler) WithholdGpu(ctx context.Context, request *weirv1.WithholdGpuRequest) (*weirv1.WithholdGpuResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, rules.FailedGPUs); err != nil {
-		return nil, err
-	}
 	change := &weirv1.NodeChange{Node: request.GetNode()}
 	switch {
 	case request.GetGpu() == "":
@@ -134,9 +132,6 @@ func (c *call) findNode(name string) (found *weirv1.Node) {
 // LabelNode sets or removes labels of a node.
 func (h Handler) LabelNode(ctx context.Context, request *weirv1.LabelNodeRequest) (*weirv1.LabelNodeResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, rules.Placing); err != nil {
-		return nil, err
-	}
 	if len(request.GetLabels()) == 0 {
 		return nil, status.Error(codes.InvalidArgument, "no labels specified; use NAME=VALUE to set a label, or NAME- to remove one")
 	}
@@ -151,13 +146,6 @@ func (h Handler) LabelNode(ctx context.Context, request *weirv1.LabelNodeRequest
 
 // changeNode commits a change and returns the updated node, or nil if it was removed.
 func (c *call) changeNode(ctx context.Context, requestID string, change *weirv1.NodeChange) (node *weirv1.Node, err error) {
-	rule := rules.Drain
-	if change.Expelled { // Earlier formats would interpret the entry as an undrain.
-		rule = rules.Access
-	}
-	if err := c.RequireRule(ctx, rule); err != nil {
-		return nil, err
-	}
 	if err := c.Commit(ctx, &weirv1.Entry{RequestId: requestID, Command: &weirv1.Entry_ChangeNode{ChangeNode: change}}); err != nil {
 		return nil, err
 	}
@@ -194,9 +182,6 @@ const (
 // CreateJoinToken creates a token with which nodes or a coordinator join the cluster.
 func (h Handler) CreateJoinToken(ctx context.Context, request *weirv1.CreateJoinTokenRequest) (*weirv1.CreateJoinTokenResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, rules.Access); err != nil {
-		return nil, err
-	}
 	stored := &weirv1.JoinToken{Role: cmp.Or(request.GetRole(), access.RoleNode), CreatedBy: auth.CallOf(ctx).User}
 	ttl := nodeTokenTTL
 	switch stored.Role {
@@ -235,9 +220,6 @@ func (c *call) coordinatorsFrom(first string) []string {
 // Enter enrolls a machine that presents a join token, or renews the certificate of an enrolled node.
 func (h MachineHandler) Enter(ctx context.Context, request *weirv1.EnterRequest) (*weirv1.EnterResponse, error) {
 	c, caller := h.Control.newCall(ctx), auth.CallOf(ctx)
-	if err := c.RequireRule(ctx, rules.Access); err != nil {
-		return nil, err
-	}
 	machine := &weirv1.JoinedMachine{Role: request.GetRole(), Name: request.GetName(), Token: caller.JoinToken.GetId()}
 	isNew := caller.Role == auth.RoleJoining
 	clockCheck := enroll.CheckClock(time.Now(), request.GetClock().AsTime())
@@ -316,7 +298,9 @@ func (h MachineHandler) Enter(ctx context.Context, request *weirv1.EnterRequest)
 // enterCoordinator enrolls a coordinator. It returns the cluster secret instead of a certificate, since a coordinator
 // issues its own.
 func (c *call) enterCoordinator(ctx context.Context, request *weirv1.EnterRequest, machine *weirv1.JoinedMachine) (*weirv1.EnterResponse, error) {
-	if request.GetFormat() < c.Format() {
+	if request.GetFormat() < state.OldestFormat {
+		return nil, &control.OldReleaseError{Peer: "this machine"}
+	} else if request.GetFormat() < c.Format() {
 		return nil, status.Error(codes.FailedPrecondition,
 			"this machine's release of Weir is too old for the cluster; install the release that the coordinators run")
 	}

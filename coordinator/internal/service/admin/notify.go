@@ -16,7 +16,6 @@ import (
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/notify"
 	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/rules"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/timestamppb"
@@ -27,9 +26,6 @@ func (h Handler) PutDestination(ctx context.Context, request *weirv1.PutDestinat
 	c := h.newCall(ctx)
 	d, endpoint, err := parseDestination(request)
 	if err != nil {
-		return nil, err
-	}
-	if err := c.RequireRule(ctx, rules.Notify); err != nil {
 		return nil, err
 	}
 	sealed, err := notifier.Seal(c.Term, d.Name, endpoint)
@@ -80,9 +76,6 @@ func (h Handler) ListDestinations(ctx context.Context, _ *weirv1.ListDestination
 
 func (h Handler) RemoveDestination(ctx context.Context, request *weirv1.RemoveDestinationRequest) (*weirv1.RemoveDestinationResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, rules.Notify); err != nil {
-		return nil, err
-	}
 	change := &weirv1.NotifyChange{Change: &weirv1.NotifyChange_Remove{Remove: request}}
 	return new(weirv1.RemoveDestinationResponse), leader.UserError(notifier.Commit(ctx, c.Term, request.GetRequestId(), change))
 }

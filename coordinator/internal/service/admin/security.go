@@ -15,7 +15,6 @@ import (
 	"github.com/weir-ml/weir/internal/security/redact"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/access"
-	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -25,15 +24,12 @@ import (
 // keep their tasks.
 func (h Handler) RequireTLS(ctx context.Context, request *weirv1.RequireTLSRequest) (*weirv1.RequireTLSResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, rules.TLS); err != nil {
-		return nil, err
-	}
 	if c.store.RequiresTLS() {
 		return &weirv1.RequireTLSResponse{Unchanged: true}, nil
 	}
 	if nodes := c.liveness.Heartbeats().PlaintextNodes(); len(nodes) > 0 && !request.GetForce() {
 		return nil, status.Errorf(codes.FailedPrecondition,
-			"the agents on %s do not use TLS; upgrade them to this release and restart them, or disconnect them with --force", strings.Join(nodes, ", "))
+			"the agents on %s do not use TLS; restart them, or disconnect them with --force", strings.Join(nodes, ", "))
 	}
 	entry := &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_Trust{Trust: &weirv1.TrustChange{TlsOnly: true}}}
 	if err := c.Commit(ctx, entry); err != nil {
@@ -47,9 +43,6 @@ func (h Handler) RequireTLS(ctx context.Context, request *weirv1.RequireTLSReque
 // With Finish set, it retires the old secret.
 func (h Handler) RotateSecret(ctx context.Context, request *weirv1.RotateSecretRequest) (*weirv1.RotateSecretResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, rules.TLS); err != nil {
-		return nil, err
-	}
 	rotation := secrets.CurrentRotation(c.Term)
 	finished := rotation != nil && rotation.Step == access.ForgetSecret
 	if rotation == nil || (finished && !request.GetFinish() && time.Since(rotation.BeganAt.AsTime()) > minRotationInterval) {
@@ -91,9 +84,6 @@ func (h Handler) SetSecret(ctx context.Context, request *weirv1.SetSecretRequest
 		return nil, status.Error(codes.InvalidArgument,
 			"a secret becomes an environment variable and cannot contain a NUL byte; encode it, for example in base64")
 	}
-	if err := c.RequireRule(ctx, rules.Secrets); err != nil {
-		return nil, err
-	}
 	v, err := c.Keyring().Vault()
 	if err != nil {
 		return nil, err
@@ -118,9 +108,6 @@ func (h Handler) ListSecrets(ctx context.Context, _ *weirv1.ListSecretsRequest) 
 
 func (h Handler) RemoveSecret(ctx context.Context, request *weirv1.RemoveSecretRequest) (*weirv1.RemoveSecretResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, rules.Secrets); err != nil {
-		return nil, err
-	}
 	return &weirv1.RemoveSecretResponse{}, secrets.Change(ctx, c.Term, request.GetRequestId(), &weirv1.SecretsChange{
 		Removed: []*weirv1.Secret{{Team: auth.CallerTeam(ctx), Name: request.GetName()}},
 	})
@@ -140,9 +127,6 @@ func (h Handler) GetBucketAccess(ctx context.Context, _ *weirv1.GetBucketAccessR
 
 func (h Handler) ChangeBucketAccess(ctx context.Context, request *weirv1.ChangeBucketAccessRequest) (*weirv1.ChangeBucketAccessResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, rules.Scopes); err != nil {
-		return nil, err
-	}
 	if mode := request.GetMode(); mode < 0 || mode > weirv1.BucketMode_BUCKET_MODE_OPEN {
 		return nil, status.Errorf(codes.InvalidArgument, "invalid mode %v; use 'restricted' or 'open'", mode)
 	}
@@ -152,11 +136,6 @@ func (h Handler) ChangeBucketAccess(ctx context.Context, request *weirv1.ChangeB
 			return nil, status.Error(codes.InvalidArgument, err.Error())
 		}
 		grant.Url = canonical
-		if grant.GetWrite() {
-			if err := c.RequireRule(ctx, rules.BucketWrites); err != nil {
-				return nil, err
-			}
-		}
 	}
 	change := &weirv1.AccessChange{Change: &weirv1.AccessChange_Buckets{Buckets: request}}
 	err := c.Commit(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_ChangeAccess{ChangeAccess: change}})

@@ -28,6 +28,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/scheduler"
 	"github.com/weir-ml/weir/coordinator/internal/secrets"
 	"github.com/weir-ml/weir/coordinator/schedule"
+	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/health"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/stateview"
@@ -252,7 +253,9 @@ func (h Handler) JoinCluster(ctx context.Context, request *weirv1.JoinClusterReq
 		return nil, err
 	}
 	switch {
-	case max(request.GetFormat(), 1) < c.Format():
+	case request.GetFormat() < state.OldestFormat:
+		return nil, &control.OldReleaseError{Peer: "coordinator " + next.GetId()}
+	case request.GetFormat() < c.Format():
 		return nil, status.Errorf(codes.FailedPrecondition,
 			"coordinator %s runs a release of Weir that is too old for this cluster; install the release that the other coordinators run", next.GetId())
 	case known == nil && c.node.HasServer(next.GetId()):
@@ -278,7 +281,7 @@ func (h Handler) JoinCluster(ctx context.Context, request *weirv1.JoinClusterReq
 	}
 	caughtUp := !request.GetNewcomer() && request.GetAppliedIndex()+consensus.MaxJoinLag >= c.node.Raft().CommitIndex()
 	next = &weirv1.Coordinator{Id: next.Id, Address: next.Address, RaftAddress: next.RaftAddress, Voter: known.GetVoter() || caughtUp}
-	response := &weirv1.JoinClusterResponse{Sealed: !c.node.MayHaveOlderPeers(), Unchanged: proto.Equal(known, next)}
+	response := &weirv1.JoinClusterResponse{Sealed: true, Unchanged: proto.Equal(known, next)} // Sealed makes release 1.3.0 require TLS at once.
 	if response.Unchanged {
 		return response, nil
 	}

@@ -15,7 +15,6 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/storecheck"
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/wait"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -130,9 +129,6 @@ func (h Handler) CheckStore(_ *weirv1.CheckStoreRequest, stream weirv1.Control_C
 // SetStoreQuota limits a team's share of the store.
 func (h Handler) SetStoreQuota(ctx context.Context, request *weirv1.SetStoreQuotaRequest) (*weirv1.SetStoreQuotaResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, rules.Store); err != nil {
-		return nil, err
-	}
 	entry := &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_SetStoreQuota{SetStoreQuota: request}}
 	if err := c.Commit(ctx, entry); err != nil {
 		return nil, leader.UserError(err)

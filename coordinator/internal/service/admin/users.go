@@ -50,9 +50,6 @@ func boundsOf(token *weirv1.PersonToken) rbac.TokenScope {
 func (h Handler) CreateToken(ctx context.Context, request *weirv1.CreateTokenRequest) (*weirv1.CreateTokenResponse, error) {
 	identity := auth.CallOf(ctx)
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, rules.Access); err != nil {
-		return nil, err
-	}
 	user := cmp.Or(request.GetPerson(), identity.Caller.Name)
 	if user == "" {
 		return nil, status.Error(codes.InvalidArgument, "no user specified for the token; specify --user NAME")
@@ -122,20 +119,13 @@ func (h Handler) ListTokens(ctx context.Context, request *weirv1.ListTokensReque
 func (h Handler) RemoveToken(ctx context.Context, request *weirv1.RemoveTokenRequest) (*weirv1.RemoveTokenResponse, error) {
 	c := h.newCall(ctx)
 	identity := auth.CallOf(ctx)
-	if err := c.RequireRule(ctx, rules.Access); err != nil {
-		return nil, err
-	}
 	var allowed, isJoinToken bool
 	c.View(func(m *state.Machine) {
 		isJoinToken = m.Directory().JoinToken(request.GetId(), time.Now()) != nil && identity.Caller.HasClusterRole(rbac.Admin)
 		token := m.Directory().Token(request.GetId(), time.Now())
 		allowed = token != nil && identity.Caller.CanRevoke(token.Person, boundsOf(token))
 	})
-	if isJoinToken {
-		if err := c.RequireRule(ctx, rules.RevokedJoinTokens); err != nil {
-			return nil, err
-		}
-	} else if !allowed {
+	if !isJoinToken && !allowed {
 		return nil, status.Errorf(codes.NotFound, "token %q not found; list tokens with 'weir token ls'", request.GetId())
 	}
 	change := &weirv1.AccessChange{Change: &weirv1.AccessChange_RemoveToken{RemoveToken: request.GetId()}}
@@ -166,9 +156,6 @@ func (h Handler) ListTeams(ctx context.Context, _ *weirv1.ListTeamsRequest) (*we
 func (h Handler) ChangeTeam(ctx context.Context, request *weirv1.ChangeTeamRequest) (*weirv1.ChangeTeamResponse, error) {
 	identity := auth.CallOf(ctx)
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, rules.Access); err != nil {
-		return nil, err
-	}
 	// Only cluster admins may change teams themselves or cluster-wide roles.
 	denied := identity.Caller.Require(rbac.Admin, request.GetTeam())
 	if request.GetMember() == "" || request.GetTeam() == rbac.Cluster {
@@ -197,9 +184,6 @@ func (h Handler) ChangeTeam(ctx context.Context, request *weirv1.ChangeTeamReque
 
 func (h Handler) RemovePerson(ctx context.Context, request *weirv1.RemovePersonRequest) (*weirv1.RemovePersonResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, rules.Access); err != nil {
-		return nil, err
-	}
 	var ids []string
 	c.View(func(m *state.Machine) {
 		for _, token := range m.Directory().JoinTokens(request.GetPerson(), time.Now()) {
@@ -409,9 +393,6 @@ func (t *terminalLogins) poll(key string, now time.Time) (token string, ok bool)
 
 func (h Handler) OpenTerminal(ctx context.Context, request *weirv1.OpenTerminalRequest) (*weirv1.OpenTerminalResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, rules.Access); err != nil {
-		return nil, err
-	}
 	code, pending := c.terminals.open(auth.Truncate(request.GetHost()), time.Now())
 	return &weirv1.OpenTerminalResponse{Code: code, Key: pending.key, ExpiresAt: timestamppb.New(pending.expiry)}, nil
 }
@@ -454,9 +435,6 @@ func (h Handler) TakeTerminal(ctx context.Context, request *weirv1.TakeTerminalR
 // coordinator refers to it in a signed browser cookie.
 func (h Handler) SignIn(ctx context.Context, request *weirv1.SignInRequest) (*weirv1.SignInResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, rules.Access); err != nil {
-		return nil, err
-	}
 	user := request.GetPerson()
 	c.View(func(m *state.Machine) { user.Claims = m.Directory().KnownClaims(request.GetClaims()) })
 	expiry := timestamppb.New(time.Now().Add(signInTTL))

@@ -16,7 +16,6 @@ import (
 	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/batchjob"
 	"github.com/weir-ml/weir/internal/state/loggedrun"
-	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -58,9 +57,6 @@ func (h Handler) ChangeJobs(ctx context.Context, request *weirv1.ChangeJobsReque
 }
 
 func (c *call) changeJobs(ctx context.Context, request *weirv1.ChangeJobsRequest) ([]*weirv1.JobRefusal, error) {
-	if err := c.RequireRule(ctx, rules.Jobs); err != nil {
-		return nil, err
-	}
 	if err := checkJobChange(request.GetChange()); err != nil {
 		return nil, rejectionError(err)
 	}

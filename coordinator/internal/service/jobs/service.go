@@ -22,7 +22,6 @@ import (
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/access"
-	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -164,14 +163,6 @@ func (h Handler) ShowShares(ctx context.Context, _ *weirv1.ShowSharesRequest) (*
 func (h Handler) SetQueueSettings(ctx context.Context, request *weirv1.SetQueueSettingsRequest) (*weirv1.SetQueueSettingsResponse, error) {
 	c := h.newCall(ctx)
 	settings := cmp.Or(request.GetSettings(), new(weirv1.QueueSettings))
-	if err := c.RequireRule(ctx, rules.Queue); err != nil {
-		return nil, err
-	}
-	if settings.CrossTeamPreemption != 0 {
-		if err := c.RequireRule(ctx, rules.CrossTeamPreemption); err != nil {
-			return nil, err
-		}
-	}
 	if err := schedule.CheckSettings(settings); err != nil {
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
@@ -195,9 +186,6 @@ func (h Handler) SetQueueSettings(ctx context.Context, request *weirv1.SetQueueS
 // SetPriority changes the priority of a run.
 func (h Handler) SetPriority(ctx context.Context, request *weirv1.SetPriorityRequest) (*weirv1.SetPriorityResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, rules.Queue); err != nil {
-		return nil, err
-	}
 	run, err := c.runs().Find(ctx, request.GetRun())
 	if err != nil {
 		return nil, err

@@ -24,7 +24,6 @@ import (
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/batchjob"
 	"github.com/weir-ml/weir/internal/state/loggedrun"
-	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -53,9 +52,6 @@ func rejectionErrorFor(reason, format string, args ...any) error {
 // job had the same script and environment.
 func (h Handler) SubmitJob(ctx context.Context, request *weirv1.SubmitJobRequest) (*weirv1.SubmitJobResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, rules.Jobs); err != nil {
-		return nil, err
-	}
 	run, err := c.runs().ByRequestID(ctx, request.GetRequestId())
 	if run != nil || err != nil {
 		return &weirv1.SubmitJobResponse{Job: wholeJob(run)}, err
@@ -182,13 +178,11 @@ func fitJob(spec *weirv1.JobSpec, nodes []*weirv1.Node) (step *weirv1.Step, warn
 		return nil, nil, err
 	}
 	var capacities []*weirv1.Resources
-	numUp, numOutdated := 0, 0
+	numUp := 0
 	for _, node := range nodes {
 		if schedule.Matches(node, where) && schedule.Matches(node, notOnlyServing) {
 			capacities = append(capacities, cmp.Or(node.Largest, node.Capacity))
-			if node.Labels[slurm.JobsLabel] == "" {
-				numOutdated++
-			} else if node.Connected && node.DrainedAt == nil {
+			if node.Connected && node.DrainedAt == nil {
 				numUp++
 			}
 		}
@@ -200,9 +194,7 @@ func fitJob(spec *weirv1.JobSpec, nodes []*weirv1.Node) (step *weirv1.Step, warn
 	if err != nil {
 		return nil, nil, err
 	}
-	if len(capacities) > 0 && len(capacities)-numOutdated < int(shape.Nodes) {
-		warnings = append(warnings, "the job is waiting for nodes whose agents do not support batch jobs; upgrade those agents")
-	} else if numUp < int(shape.Nodes) {
+	if numUp < int(shape.Nodes) {
 		warnings = append(warnings, "the job is waiting for nodes that are down or drained")
 	}
 	return workflow.JobStep(spec, shape, where), warnings, nil
@@ -240,9 +232,6 @@ func (h Handler) JobControl(ctx context.Context, kind weirv1.JobKind, terms *wei
 }
 
 func (c *call) jobControl(ctx context.Context, kind weirv1.JobKind, terms *weirv1.JobTerms) (*weirv1.JobControl, error) {
-	if err := c.RequireRule(ctx, rules.Jobs); err != nil {
-		return nil, err
-	}
 	if len(terms.GetName()) > maxJobNameBytes || (terms.GetBegin() != nil && !terms.Begin.IsValid()) {
 		return nil, rejectionErrorFor(batch.TooLong, "the job name is too long, or the begin time is out of range")
 	}

@@ -32,9 +32,6 @@ const deployAttempts = 5
 // Deploy deploys registered versions directly, without a run.
 func (h Handler) Deploy(ctx context.Context, request *weirv1.DeployRequest) (*weirv1.DeployResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, rules.Rollouts); err != nil {
-		return nil, err
-	}
 	for attempt := 1; ; attempt++ {
 		deploys, names, err := c.compileDeployments(ctx, request.GetDeployments())
 		if err != nil {
@@ -88,9 +85,7 @@ func (c *call) compileDeployments(ctx context.Context, settings []string) (deplo
 			return nil, nil, status.Error(codes.InvalidArgument, messagePrefix(i, len(settings), "")+err.Error())
 		}
 	}
-	var keepsSettings bool
 	c.View(func(m *state.Machine) {
-		keepsSettings = m.Has(rules.KeptSettings)
 		for i, text := range settings {
 			alias := ""
 			config, _, err := workflow.CompileDeployment(text, func(_ workflow.Kind, name workflow.Name) (string, error) {
@@ -109,18 +104,6 @@ func (c *call) compileDeployments(ctx context.Context, settings []string) (deplo
 			check := deploy.Check{Config: workflow.DeployConfig{Replicas: workflow.Replicas{Least: 1, Most: 1}}}
 			if err == nil {
 				err = json.Unmarshal([]byte(config), &check.Config)
-			}
-			if err == nil && len(check.Config.KeepColumns) > 0 {
-				err = m.CheckFeature("keep", rules.Layouts, edition.KeptColumns)
-			}
-			if err == nil && check.Config.Image != "" {
-				err = m.CheckFeature("image", rules.DeploymentIsolation, edition.DeploymentIsolation)
-			}
-			if err == nil && check.Config.Drift != nil {
-				err = m.CheckFeature("drift", rules.DriftSettings, edition.DriftSettings)
-			}
-			if err == nil && len(check.Config.Labels) > 0 {
-				err = m.CheckFeature("labels", rules.Labels, edition.FeedbackLabels)
 			}
 			if err == nil && check.Config.Canary != nil && check.Config.Canary.NeedsLabels() {
 				err = m.CheckFeature("a canary with calibration or log_loss", rules.Chains, edition.CalibrationLimits)
@@ -153,9 +136,6 @@ func (c *call) compileDeployments(ctx context.Context, settings []string) (deplo
 	if len(problems) == 0 {
 		rollout.CheckDeployments(ctx, c.Term, checks, deploys.Deployments)
 		for i, d := range deploys.Deployments {
-			if !keepsSettings { // Without the rule, the entry carries the values read above. With it, they are read again on apply.
-				checks[i].Config.Keep = nil
-			}
 			d.Config = rollout.EncodeConfig(checks[i].Config)
 			if d.Problem != "" {
 				problems = append(problems, messagePrefix(i, len(settings), names[i])+d.Problem)
@@ -185,9 +165,6 @@ func messagePrefix(i, total int, name string) string {
 // ChangeDeployment scales a deployment, changes its traffic split, or promotes or rolls back a version.
 func (h Handler) ChangeDeployment(ctx context.Context, request *weirv1.ChangeDeploymentRequest) (*weirv1.ChangeDeploymentResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, rules.Rollouts); err != nil {
-		return nil, err
-	}
 	if request.GetData() != weirv1.DataChoice_DATA_CHOICE_UNSPECIFIED {
 		if err := c.RequireRule(ctx, rules.Chains); err != nil {
 			return nil, err

@@ -8,9 +8,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/internal/driftsummary"
 	"github.com/weir-ml/weir/coordinator/internal/notifier"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/workflow"
@@ -73,9 +71,6 @@ func (c *call) checkDrift(ctx context.Context, name string, alert *weirv1.Deploy
 
 // checkSubscriptions returns an error unless the caller's team may use the destinations that a deploy specifies.
 func (c *call) checkSubscriptions(m *state.Machine, subscriptions []workflow.Subscription) error {
-	if err := m.CheckFeature("notify", rules.Notify, edition.Notifications); err != nil && len(subscriptions) > 0 {
-		return err
-	}
 	for _, s := range subscriptions {
 		if err := m.Outboxes().CheckDestination(c.Team(), s.To); err != nil {
 			return err

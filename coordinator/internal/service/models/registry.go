@@ -18,7 +18,6 @@ import (
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/access"
-	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/grpc/codes"
@@ -203,9 +202,6 @@ func (c *call) isRunVisible(ctx context.Context, number uint64) (seen bool) {
 
 func (h Handler) AddVersion(ctx context.Context, request *weirv1.AddVersionRequest) (*weirv1.AddVersionResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(c.Context(), rules.Names); err != nil {
-		return nil, err
-	}
 	if err := c.retention.CheckQuota(ctx, c.Team(), request.GetRequestId()); err != nil {
 		return nil, err
 	}
@@ -296,9 +292,6 @@ func (c *call) addImported(ctx context.Context, request *weirv1.AddVersionReques
 
 // linkToRun records which run has saved a model. step is empty for an output of the whole workflow.
 func (c *call) linkToRun(ctx context.Context, version *weirv1.NamedVersion, runName, step string) error {
-	if !c.AwaitRule(ctx, rules.ScriptResults) {
-		return status.Error(codes.FailedPrecondition, "pushing a model from a run is not supported until all coordinators are upgraded")
-	}
 	run, err := c.runs().Find(ctx, runName)
 	if err != nil {
 		return err
@@ -338,9 +331,6 @@ func (h Handler) ListVersions(ctx context.Context, request *weirv1.ListVersionsR
 
 func (h Handler) RemoveVersion(ctx context.Context, request *weirv1.RemoveVersionRequest) (*weirv1.RemoveVersionResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(c.Context(), rules.Names); err != nil {
-		return nil, err
-	}
 	inUse := ""
 	err := c.Read(ctx, func(m *state.Machine) { inUse = m.InUse(request.GetKind(), request.GetName(), request.GetVersion()) })
 	if err != nil {
@@ -355,9 +345,6 @@ func (h Handler) RemoveVersion(ctx context.Context, request *weirv1.RemoveVersio
 
 func (h Handler) SetAlias(ctx context.Context, request *weirv1.SetAliasRequest) (*weirv1.SetAliasResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(c.Context(), rules.Names); err != nil {
-		return nil, err
-	}
 	response := new(weirv1.SetAliasResponse)
 	var err error
 	readErr := c.Read(ctx, func(m *state.Machine) {
@@ -375,9 +362,6 @@ func (h Handler) SetAlias(ctx context.Context, request *weirv1.SetAliasRequest) 
 // ShareName grants or revokes another team's use of a registry name.
 func (h Handler) ShareName(ctx context.Context, request *weirv1.ShareNameRequest) (*weirv1.ShareNameResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, rules.Teams); err != nil {
-		return nil, err
-	}
 	known := request.GetTeam() == rbac.DefaultTeam
 	c.ViewAll(func(m *state.Machine) {
 		for _, team := range m.Access().GetTeams() {

@@ -24,7 +24,7 @@ const (
 	maxListLimit     = 10000
 )
 
-// ListRuns returns a page of run summaries. Clients of the first release get the newest runs in full instead.
+// ListRuns returns a page of run summaries. A request without the field summaries gets the newest runs in full instead.
 func (h Handler) ListRuns(ctx context.Context, request *weirv1.ListRunsRequest) (*weirv1.ListRunsResponse, error) {
 	c := h.newCall(ctx)
 	query, err := parseQuery(request)

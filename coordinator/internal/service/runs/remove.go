@@ -36,9 +36,6 @@ const (
 // tree, which the next call removes.
 func (h Handler) RemoveRun(ctx context.Context, request *weirv1.RemoveRunRequest) (*weirv1.RemoveRunResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, rules.Store); err != nil {
-		return nil, err
-	}
 	response := new(weirv1.RemoveRunResponse)
 	for attempt := 1; ; attempt++ {
 		repeated := false

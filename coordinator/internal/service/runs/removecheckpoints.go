@@ -11,20 +11,12 @@ import (
 	"github.com/weir-ml/weir/coordinator/runs"
 	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/rules"
 )
 
 // RemoveCheckpoints deletes the checkpoints of a finished run and its child runs, under the same conditions as RemoveRun.
 // They are unlisted before their files are deleted (I5), and another call finishes an interrupted one.
 func (h Handler) RemoveCheckpoints(ctx context.Context, request *weirv1.RemoveCheckpointsRequest) (*weirv1.RemoveCheckpointsResponse, error) {
 	c := h.newCall(ctx)
-	rule := rules.KeptResults
-	if request.GetKeepModels() {
-		rule = rules.KeptModels
-	}
-	if err := c.RequireRule(ctx, rule); err != nil {
-		return nil, err
-	}
 	root, err := c.runs().Find(ctx, request.GetRun())
 	if err != nil {
 		return nil, err

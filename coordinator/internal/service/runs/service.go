@@ -202,10 +202,6 @@ func (h Handler) ScaleRun(ctx context.Context, request *weirv1.ScaleRunRequest) 
 		}
 	}
 	scale.MostWorkers = request.GetMostWorkers()
-	if scale.MostWorkers > 0 && !c.Has(rules.Preempt) {
-		return nil, status.Error(codes.FailedPrecondition,
-			"a range of worker counts requires a newer release on all coordinators; specify a fixed number of workers until the coordinators are upgraded")
-	}
 	if _, err := c.runs().Change(ctx, run.Id, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_Scale{Scale: scale}}); err != nil {
 		return nil, err
 	}
@@ -230,9 +226,6 @@ func commandToScale(run *weirv1.Run, name string) (command *weirv1.Step) {
 // LabelRun changes the tags and the note of a run.
 func (h Handler) LabelRun(ctx context.Context, request *weirv1.LabelRunRequest) (*weirv1.LabelRunResponse, error) {
 	c := h.newCall(ctx)
-	if !c.Has(rules.Archive) {
-		return nil, status.Error(codes.FailedPrecondition, "tags and notes require a newer release on all coordinators; see 'weir coordinator ls'")
-	}
 	run, err := c.runs().Find(ctx, request.GetRun())
 	if err != nil {
 		return nil, err
@@ -400,10 +393,6 @@ func targetTask(run *weirv1.Run, f *weirv1.Fault) string {
 // Track handles a request of the MLflow client.
 func (h Handler) Track(ctx context.Context, request *weirv1.TrackRequest) (*weirv1.TrackResponse, error) {
 	c := h.newCall(ctx)
-	if !c.AwaitRule(ctx, rules.Logged) {
-		return nil, status.Error(codes.FailedPrecondition,
-			"logging runs from an external script requires the newest release on all coordinators; see 'weir coordinator ls'")
-	}
 	return c.tracker.Serve(ctx, request)
 }
 

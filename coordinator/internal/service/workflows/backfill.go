@@ -16,7 +16,6 @@ import (
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/intervals"
-	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/text/datetime/timetable"
 	"github.com/weir-ml/weir/internal/wait"
@@ -39,9 +38,6 @@ const (
 // StartBackfill plans a backfill, and starts it unless the request is a dry run.
 func (h Handler) StartBackfill(ctx context.Context, request *weirv1.StartBackfillRequest) (*weirv1.StartBackfillResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.requireTimes(ctx, "backfill"); err != nil {
-		return nil, err
-	}
 	s, table, err := c.readSchedule(ctx, request.GetName())
 	if err != nil {
 		return nil, err
@@ -123,9 +119,6 @@ func backfillAction(request *weirv1.SubmitRunRequest, names workflow.Names) stri
 // CancelBackfill stops the backfill of a schedule, and cancels its active runs.
 func (h Handler) CancelBackfill(ctx context.Context, request *weirv1.CancelBackfillRequest) (*weirv1.CancelBackfillResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, rules.LogicalTime); err != nil {
-		return nil, err
-	}
 	if _, _, err := c.readSchedule(ctx, request.GetName()); err != nil {
 		return nil, err
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -19,7 +18,6 @@ import (
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/access"
-	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/grpc/codes"
@@ -226,12 +224,9 @@ func (c *call) inheritInputs(ctx context.Context, request *weirv1.SubmitRunReque
 // reuseOutputs copies into run the outputs of the source run's unchanged steps. If rerun is set, it copies only the outputs
 // of exports and deployments. The steps in changed count as changed in any case.
 func (c *call) reuseOutputs(run, fromRun *weirv1.Run, rerun bool, changed ...string) error {
-	if !c.AwaitRule(c.Context(), rules.Children) {
-		return errors.New("reusing the results of another run is not supported until all coordinators are upgraded")
-	}
 	if rerun {
 		workflow.Reproduce(run, fromRun)
-		if c.Has(rules.Search) && run.Spec == fromRun.Spec && run.Seed == fromRun.Seed && maps.Equal(run.Inputs, fromRun.Inputs) {
+		if run.Spec == fromRun.Spec && run.Seed == fromRun.Seed && maps.Equal(run.Inputs, fromRun.Inputs) {
 			run.Replays = fromRun.Id
 		}
 		return nil

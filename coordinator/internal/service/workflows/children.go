@@ -56,7 +56,7 @@ func (c *call) child(ctx context.Context, open stateview.OpenStep, index int) *w
 		names := &nameResolver{call: c.forTeam(access.TeamName(previous.Team)), known: slices.Concat(previous.Names, open.Origin.GetNames())}
 		compiled, err := workflow.CompileRun(previous, open.Origin, names.find)
 		if err == nil {
-			retry := &weirv1.RunRetry{RunId: previous.Id, Steps: c.dropMemoryGrowth(compiled.Steps())}
+			retry := &weirv1.RunRetry{RunId: previous.Id, Steps: compiled.Steps()}
 			if previous.Fraction != workflow.Fraction(step.Children, loops.Row(step.Children, index)) {
 				retry.Step = workflow.TrainingOf(retry.Steps) // It finished the budget of an earlier halving round.
 			}
@@ -99,7 +99,6 @@ func (c *call) newChild(ctx context.Context, open stateview.OpenStep, step *weir
 		return nil, err
 	}
 	compiled.Fill(run)
-	c.dropMemoryGrowth(run.Steps)
 	run.Names = resolver.used
 	run.User, run.Tags = open.Parent.User, open.Parent.Tags
 	passFaults(step, index, run)

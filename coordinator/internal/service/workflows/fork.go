@@ -17,7 +17,6 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/runnames"
 	"github.com/weir-ml/weir/internal/training/fork"
 	"github.com/weir-ml/weir/workflow"
@@ -26,7 +25,7 @@ import (
 )
 
 // beginFork rewrites a fork request so that it derives from the parent run, as with --from-run.
-func (c *call) beginFork(ctx context.Context, request *weirv1.SubmitRunRequest) error {
+func beginFork(request *weirv1.SubmitRunRequest) error {
 	r := request.GetFork()
 	if r == nil {
 		return nil
@@ -37,7 +36,7 @@ func (c *call) beginFork(ctx context.Context, request *weirv1.SubmitRunRequest) 
 			"fork: the workflow, files and time come from the parent in fork.run; besides it, pass only settings, inputs, code, faults and labels")
 	}
 	request.Like = r.GetRun()
-	return c.RequireFeature(ctx, "a fork", rules.Forks, edition.Forks)
+	return nil
 }
 
 // overrides holds the settings, inputs and code that a caller has passed.
@@ -147,7 +146,7 @@ func (c *call) keepEdition(run, original *weirv1.Run) error {
 	if err != nil {
 		return err
 	}
-	if compiled.Edition() > edition.Edition(original.Edition) {
+	if compiled.Edition() > max(edition.Edition(original.Edition), state.OldestEdition) {
 		return fmt.Errorf("run %d follows the rules of an earlier release, which lack %s; fork a new run from 'weir submit --from-run %[1]d'",
 			original.Number, compiled.NewestFeature())
 	}
@@ -203,8 +202,8 @@ func (c *call) planFork(ctx context.Context, request *weirv1.SubmitRunRequest, p
 	if err != nil {
 		return nil, err
 	}
-	if !edition.Edition(parent.Edition).Has(edition.Forks) || parent.Numerics != changed.Numerics {
-		return nil, fmt.Errorf("it followed the rules of an earlier release, so its steps cannot be reached again; "+
+	if parent.Numerics != changed.Numerics {
+		return nil, fmt.Errorf("it has another numerics class, so its steps cannot be reached again; "+
 			"fork a new run from 'weir submit --from-run %d'", parent.Number)
 	}
 	before, _, err := c.recompile(parent)

@@ -7,11 +7,9 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/state/access"
-	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/training/fork"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
@@ -39,9 +37,6 @@ func (c *call) originOf(ctx context.Context, run *weirv1.Run, step *weirv1.Step)
 // inheritRecord gives a fork two things from its parent: the metrics against which repeated steps are compared, and the
 // job that supplies the initial values. origin and trunk are the result of originOf.
 func (c *call) inheritRecord(ctx context.Context, plan *fork.Branch, run, origin *weirv1.Run, trunk *weirv1.Step) (err error) {
-	if rules.Rule(run.LogFormat) < rules.VerifiedReplays {
-		return nil
-	}
 	if origin == nil {
 		run.Fork.Record = &weirv1.ParentRecord{Number: run.Fork.Number}
 		return nil
@@ -69,8 +64,7 @@ func (c *call) inheritCheckpoint(
 	if err != nil || len(checkpoints) == 0 {
 		return err
 	}
-	canReplay := rules.Rule(run.LogFormat) >= rules.ForkReplays && edition.Edition(run.Edition).Has(edition.ForkReplays)
-	newest, best := plan.Start(checkpoints, canReplay)
+	newest, best := plan.Start(checkpoints, true)
 	for _, needed := range []*weirv1.Checkpoint{newest, cmp.Or(best, newest)} {
 		if needed == nil {
 			return nil

@@ -6,10 +6,8 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/intervals"
-	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/text/datetime/timetable"
 	"google.golang.org/grpc/codes"
@@ -17,32 +15,20 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// submittedTime returns the logical time of a submitted run: the requested one, or now. It is nil until all coordinators
-// support logical times.
-func (c *call) submittedTime(ctx context.Context, starts []*weirv1.Start, requested string) (*weirv1.LogicalTime, error) {
+// submittedTime returns the logical time of a submitted run: the requested one, or now.
+func submittedTime(starts []*weirv1.Start, requested string) (*weirv1.LogicalTime, error) {
 	table, err := timetable.New(starts)
 	switch {
 	case err != nil:
 		return nil, err
-	case requested == "" && !c.Has(rules.LogicalTime):
-		return nil, nil
 	case requested == "":
 		return table.At(time.Now()), nil
-	}
-	if err := c.requireTimes(ctx, "time"); err != nil {
-		return nil, err
 	}
 	instant, err := table.ParseTime(requested)
 	if err != nil {
 		return nil, fmt.Errorf("time: %w", err)
 	}
 	return table.At(instant), nil
-}
-
-// requireTimes rejects a feature that sets logical times unless all nodes pass logical times to their commands. Otherwise
-// a run could succeed without its commands receiving the date to process.
-func (c *call) requireTimes(ctx context.Context, feature string) error {
-	return c.RequireFeature(ctx, feature, rules.LogicalTime, edition.Third)
 }
 
 // inheritTime gives a run the logical time of the run that it derives from, unless the request specifies a time. It
@@ -74,9 +60,6 @@ func (c *call) resolveTriggerTime(ctx context.Context, request *weirv1.ChangeSch
 	}
 	if request.Action != weirv1.ScheduleAction_SCHEDULE_ACTION_TRIGGER {
 		return status.Error(codes.InvalidArgument, "time: it applies only to the action trigger")
-	}
-	if err := c.requireTimes(ctx, "time"); err != nil {
-		return err
 	}
 	_, table, err := c.readSchedule(ctx, request.Name)
 	if err != nil {

@@ -37,9 +37,6 @@ func (n *nameResolver) find(wantKind workflow.Kind, name workflow.Name) (string,
 	if i := slices.IndexFunc(n.used, matches); i >= 0 {
 		return n.value(n.used[i])
 	}
-	if !n.call.AwaitRule(n.call.Context(), rules.Names) {
-		return "", errors.New("named models and datasets require the newest release of Weir on all coordinators")
-	}
 	var use *weirv1.NameUse
 	var err error
 	if i := slices.IndexFunc(n.known, matches); i >= 0 {

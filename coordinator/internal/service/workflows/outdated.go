@@ -15,7 +15,6 @@ import (
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/intervals"
-	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/text/datetime/timetable"
 )
 
@@ -107,9 +106,6 @@ func (c *call) narrowToOutdated(
 ) (*weirv1.StartBackfillRequest, error) {
 	if request.Rerun {
 		return nil, status.Error(codes.InvalidArgument, "outdated: it selects some intervals, and rerun selects all; set only one of them")
-	}
-	if err := c.RequireRule(ctx, rules.OutdatedIntervals); err != nil {
-		return nil, err
 	}
 	first, last, err := parseRange(table, request.From, request.To, time.Now())
 	if err != nil {

@@ -17,7 +17,6 @@ import (
 	"github.com/weir-ml/weir/internal/run/explain"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/access"
-	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/runnames"
 	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/workflow"
@@ -98,23 +97,18 @@ func (c *call) planRetry(ctx context.Context, run *weirv1.Run, request *weirv1.R
 	if err != nil {
 		return nil, err
 	}
-	// The refit of a fork can need a newer edition than the fork was submitted with. An older worker would train on the
-	// skipped records.
-	if need := compiled.Edition(); uint32(need) > max(run.Edition, 1) {
-		if err := c.RequireFeature(ctx, compiled.NewestFeature(), ruleOfEdition[need], need); err != nil {
+	if uint32(compiled.Edition()) > run.Edition { // A stored workflow may compile to a feature that its run did not need.
+		if err := c.requireEdition(ctx, "", compiled); err != nil {
 			return nil, err
 		}
 	}
-	retry := &weirv1.RunRetry{RunId: run.Id, Step: request.GetStep(), Steps: c.dropMemoryGrowth(compiled.Steps())}
+	retry := &weirv1.RunRetry{RunId: run.Id, Step: request.GetStep(), Steps: compiled.Steps()}
 	if err := c.planRewind(ctx, run, request, retry); err != nil {
 		return nil, err
 	}
 	if len(request.GetInputs())+len(request.GetSettings()) > 0 {
 		if run.Parent != "" {
 			return nil, errors.New("a child run gets its inputs and settings from its parent; retry the parent run")
-		}
-		if !c.AwaitRule(c.Context(), rules.Children) {
-			return nil, errors.New("changing inputs or settings is not supported until all coordinators are upgraded")
 		}
 		other := proto.CloneOf(run)
 		if other.Inputs == nil {
@@ -153,17 +147,15 @@ func (c *call) planRetry(ctx context.Context, run *weirv1.Run, request *weirv1.R
 		if workflow.NeedsApproval(run.Steps) {
 			retry.Editor = auth.CallOf(ctx).User
 		}
-		if c.Has(rules.Scopes) {
-			retry.Names = stateview.NamesAfterRetry(run, used, retry.Inputs)
-		}
+		retry.Names = stateview.NamesAfterRetry(run, used, retry.Inputs)
 		keptFiles := withoutRelisted(previousFiles, retry.Inputs, request.Inputs, request.Files)
 		retry.Files = mergeFiles(retry.Inputs, run.Inputs, keptFiles, request.Files)
-		retry.Changed, retry.Steps = workflow.Changed(compiled, changed, previousFiles, retry.Files), c.dropMemoryGrowth(changed.Steps())
+		retry.Changed, retry.Steps = workflow.Changed(compiled, changed, previousFiles, retry.Files), changed.Steps()
 		retry.Changed = append(retry.Changed, runnames.LoopsOfMoved(run, used, retry.Steps)...)
 		if err := c.checkRetriedShards(ctx, run, compiled.Steps(), retry); err != nil {
 			return nil, err
 		}
-		retry.Fresh = c.Has(rules.Flow) && len(unverifiedReaders(changed, retry.Files)) > 0
+		retry.Fresh = len(unverifiedReaders(changed, retry.Files)) > 0
 		if len(request.Inputs) == 0 && !slices.ContainsFunc(slices.Collect(maps.Keys(request.Settings)), workflow.ChangesWork) {
 			retry.Changed = nil // Only resources or limits changed, so successful steps stay valid.
 		}
@@ -201,7 +193,7 @@ func (c *call) recompile(run *weirv1.Run) (*workflow.Workflow, []*weirv1.NameUse
 	if err != nil {
 		return nil, nil, err
 	}
-	return compiled, names.used, c.dropUnsupported(&weirv1.Run{Steps: compiled.Steps()})
+	return compiled, names.used, nil
 }
 
 // lostSteps returns the succeeded steps of a run that have lost an output that a waiting step needs. An output is lost if

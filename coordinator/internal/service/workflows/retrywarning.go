@@ -10,12 +10,10 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/host/shell"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/training/fork"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -24,7 +22,7 @@ import (
 // replace although the request does not name the step.
 func (c *call) discardWarnings(ctx context.Context, run *weirv1.Run, request *weirv1.RetryRunRequest, retry *weirv1.RunRetry) (warnings []string) {
 	compiled, _, err := c.recompile(run)
-	if err != nil || !c.Has(rules.Forks) {
+	if err != nil {
 		return nil // planRetry has reported the error.
 	}
 	before := &weirv1.Run{Steps: compiled.Steps()}
@@ -115,7 +113,7 @@ func (c *call) mayFork(ctx context.Context, run *weirv1.Run, step *weirv1.Step, 
 		return false
 	}
 	_, err := plan(ctx, run, step, settings, &weirv1.ForkRequest{At: savedStep(step)})
-	return err == nil && savedStep(step) > 0 && edition.Edition(run.Edition).Has(edition.Forks)
+	return err == nil && savedStep(step) > 0
 }
 
 // forkCommand returns the command for a fork with the changes of a retry.

@@ -8,7 +8,6 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/clock"
 	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/state/intervals"
-	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/text/datetime/timetable"
 )
 
@@ -24,7 +23,7 @@ func isAhead(s *weirv1.Schedule, now time.Time) bool {
 // rewindSchedule moves a schedule back to now. It does nothing while the clock may be behind, because past times would then
 // run twice.
 func (c *call) rewindSchedule(ctx context.Context, name string, table timetable.Timetable, now time.Time) {
-	if !c.Has(rules.ClockJumps) || c.Clock().MayBeBehind() {
+	if c.Clock().MayBeBehind() {
 		return
 	}
 	var s *weirv1.Schedule

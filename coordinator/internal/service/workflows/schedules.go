@@ -86,9 +86,6 @@ func (c *call) commitDueTriggers(ctx context.Context, schedules []*weirv1.Schedu
 		}
 		decidedAt := s.Decided.AsTime()
 		if reached := intervals.Next(s, table, now); reached != nil {
-			if !c.Has(rules.Intervals) {
-				reached.First, reached.Previous, reached.After = nil, nil, nil
-			}
 			if err := c.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_ScheduleInstant{ScheduleInstant: reached}}); err != nil {
 				c.Logger().Debug("schedule trigger rejected", "schedule", s.Name, "error", err)
 			}
@@ -128,9 +125,6 @@ func (c *call) submitFiring(ctx context.Context, due stateview.Due) error {
 	if err == nil {
 		run, err = scoped.compile(auth.WithTeam(ctx, due.Team), request, scoped.triggerNames(due.Firing)...)
 	}
-	if err == nil && intervals.IsBackfill(due.Firing) { // An older node may have joined since the backfill began.
-		err = c.requireTimes(ctx, "backfill")
-	}
 	if err != nil {
 		return c.failFiring(auth.WithTeam(ctx, due.Team), due, err, true)
 	}
@@ -150,11 +144,9 @@ func (c *call) submitScheduled(ctx context.Context, due stateview.Due, run *weir
 	}
 	run.Schedule, run.Firing, run.Chain = due.Schedule, due.Firing.Number, due.Firing.Chain
 	run.User, run.Tags, run.Note = due.User, due.Request.GetTags(), due.Request.GetNote()
-	if c.Has(rules.LogicalTime) {
-		var err error
-		if run.LogicalTime, err = firingTime(due); err != nil {
-			return err
-		}
+	var err error
+	if run.LogicalTime, err = firingTime(due); err != nil {
+		return err
 	}
 	if due.Backfill != nil {
 		markBackfill(run, due)
@@ -185,9 +177,6 @@ func (c *call) triggerNames(firing *weirv1.Firing) (known []*weirv1.NameUse) {
 
 func (h Handler) PutSchedule(ctx context.Context, request *weirv1.PutScheduleRequest) (*weirv1.PutScheduleResponse, error) {
 	c := h.newCall(ctx)
-	if err := c.RequireRule(c.Context(), rules.Names); err != nil {
-		return nil, err
-	}
 	run := request.GetRun()
 	var inherited []*weirv1.NameUse
 	if run != nil {
@@ -230,11 +219,6 @@ func (h Handler) PutSchedule(ctx context.Context, request *weirv1.PutScheduleReq
 	if run.Time != "" {
 		return nil, status.Error(codes.InvalidArgument, "time: each run of a schedule has its own; remove the field")
 	}
-	if compiled.CatchUp != "" || compiled.Deadline > 0 {
-		if err := c.RequireRule(ctx, rules.LogicalTime); err != nil {
-			return nil, err
-		}
-	}
 	if err := c.checkDeployPermission(run); err != nil {
 		return nil, err
 	}
@@ -244,19 +228,11 @@ func (h Handler) PutSchedule(ctx context.Context, request *weirv1.PutScheduleReq
 	}
 	response := new(weirv1.PutScheduleResponse)
 	c.View(func(m *state.Machine) { response.Replaced = len(stateview.Schedules(m, compiled.Name)) > 0 })
-	run.Code = c.storableCode(run.Code)
+	run.Code = storableCode(run.Code)
 	schedule := &weirv1.Schedule{Name: compiled.Name, Request: run, Starts: compiled.Starts, Overlap: compiled.Overlap, User: auth.CallOf(ctx).User}
 	schedule.CatchUp, schedule.DeadlineMs = compiled.CatchUp, uint64(compiled.Deadline.Milliseconds())
-	schedule.LiveInputs = liveInputs
-	if c.Has(rules.Notify) { // Otherwise no destination exists.
-		schedule.Notify = compiled.Notify
-	}
-	if c.Has(rules.Scopes) {
-		schedule.Names = inherited
-	}
-	if c.Has(rules.ScheduleOwners) {
-		schedule.Authority = c.authorityFor(c.Team(), run, auth.CallOf(ctx).HasClusterSecret)
-	}
+	schedule.LiveInputs, schedule.Notify, schedule.Names = liveInputs, compiled.Notify, inherited
+	schedule.Authority = c.authorityFor(c.Team(), run, auth.CallOf(ctx).HasClusterSecret)
 	if err := c.Commit(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_PutSchedule{PutSchedule: schedule}}); err != nil {
 		return nil, err
 	}
@@ -337,10 +313,7 @@ func (h Handler) ChangeSchedule(ctx context.Context, request *weirv1.ChangeSched
 	if err != nil {
 		return nil, err
 	}
-	request.User = ""
-	if c.Has(rules.StandingDecisions) {
-		request.User = auth.CallOf(ctx).User
-	}
+	request.User = auth.CallOf(ctx).User
 	if request.GetAction() == weirv1.ScheduleAction_SCHEDULE_ACTION_TAKE_OVER {
 		err = h.takeOverSchedule(ctx, request)
 	} else {
@@ -358,16 +331,14 @@ func (h Handler) ChangeSchedule(ctx context.Context, request *weirv1.ChangeSched
 // failure is listed and counted like any other. If runHandlers is set, the workflow's failure handlers run in it. If
 // that run is refused too, only the schedule shows the problem.
 func (c *call) failFiring(ctx context.Context, due stateview.Due, problem error, runHandlers bool) error {
-	if c.Has(rules.Flow) {
-		run, err := c.failedRun(ctx, due, problem, runHandlers)
-		if err == nil {
-			err = c.submitScheduled(ctx, due, run)
-		}
-		if err == nil {
-			return nil
-		}
-		c.Logger().Warn("cannot record the failed run of a schedule", "schedule", due.Schedule, "error", err)
+	run, err := c.failedRun(ctx, due, problem, runHandlers)
+	if err == nil {
+		err = c.submitScheduled(ctx, due, run)
 	}
+	if err == nil {
+		return nil
+	}
+	c.Logger().Warn("cannot record the failed run of a schedule", "schedule", due.Schedule, "error", err)
 	failure := &weirv1.ScheduleFailure{Schedule: due.Schedule, Firing: due.Firing.Number, Problem: problem.Error()}
 	return c.Commit(ctx, &weirv1.Entry{Command: &weirv1.Entry_ScheduleFailure{ScheduleFailure: failure}})
 }
@@ -396,9 +367,8 @@ func (c *call) failedRun(ctx context.Context, due stateview.Due, problem error, 
 	options := workflow.Options{Inputs: request.GetInputs(), Workflows: request.GetWorkflows(), Names: resolveLeniently}
 	if compiled, err := workflow.Compile(request.GetSpecName(), request.GetSpec(), options); err == nil && handlers {
 		steps := &weirv1.Run{Steps: compiled.Steps()}
-		if edition.Edition(run.Edition).Has(compiled.Edition()) && errors.Join(scoped.checkNamesFree(steps), scoped.checkDiskLimits(ctx, steps)) == nil {
+		if edition.Edition(run.Edition).Has(compiled.Edition()) && scoped.checkNamesFree(steps) == nil {
 			compiled.Fill(run)
-			c.dropMemoryGrowth(run.Steps)
 			run.Names = found.used
 			setTurns(run, compiled)
 		}
@@ -424,9 +394,6 @@ func (c *call) authorityFor(team string, request *weirv1.SubmitRunRequest, clust
 func (h Handler) takeOverSchedule(ctx context.Context, request *weirv1.ChangeScheduleRequest) error {
 	caller := auth.CallOf(ctx)
 	c := h.newCall(ctx)
-	if err := c.RequireRule(ctx, rules.ScheduleOwners); err != nil {
-		return err
-	}
 	var s *weirv1.Schedule
 	if err := c.Read(ctx, func(m *state.Machine) { s = m.Schedule(request.GetName()) }); err != nil {
 		return err
@@ -446,18 +413,18 @@ func (h Handler) takeOverSchedule(ctx context.Context, request *weirv1.ChangeSch
 	return c.Commit(ctx, &weirv1.Entry{RequestId: request.GetRequestId(), Command: &weirv1.Entry_ScheduleOwner{ScheduleOwner: owner}})
 }
 
-// migrateSchedules assigns an authority to each schedule that predates format 6, until ctx is canceled. The firings of
-// such a schedule wait until it has an authority.
+// migrateSchedules assigns an authority to each schedule that predates format 6, and returns when all have one or ctx is
+// canceled. It may need the blob store, so only the firings of such schedules wait for it.
 func (c *call) migrateSchedules(ctx context.Context) {
-	for ctx.Err() == nil {
+	for {
 		var schedules []*weirv1.Schedule
-		changed := c.Watch(fsm.TopicSchedules, func(m *state.Machine) { schedules = stateview.UnmigratedSchedules(m) })
-		if err := c.migrateOwners(ctx, schedules); err != nil && ctx.Err() == nil {
-			c.Logger().Warn("cannot check the owners of schedules from an earlier release; their runs are delayed", "error", err)
-			wait.Until(ctx, nil, time.Now().Add(migrationRetryInterval))
-			continue
+		c.View(func(m *state.Machine) { schedules = stateview.UnmigratedSchedules(m) })
+		err := c.migrateOwners(ctx, schedules)
+		if err == nil || ctx.Err() != nil {
+			return
 		}
-		wait.Until(ctx, changed, time.Time{})
+		c.Logger().Warn("cannot check the owners of schedules from an earlier release; their runs are delayed", "error", err)
+		wait.Until(ctx, nil, time.Now().Add(migrationRetryInterval))
 	}
 }
 

@@ -20,7 +20,6 @@ import (
 	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/state/gangplan"
 	"github.com/weir-ml/weir/internal/state/loggedrun"
 	"github.com/weir-ml/weir/internal/state/proc"
@@ -48,7 +47,7 @@ func (h Handler) SubmitRun(ctx context.Context, request *weirv1.SubmitRunRequest
 		return nil, err
 	}
 	given := overridesOf(request)
-	if err := c.beginFork(ctx, request); err != nil {
+	if err := beginFork(request); err != nil {
 		return nil, err
 	}
 	inherited, err := c.applyBase(ctx, request)
@@ -247,10 +246,12 @@ func checkCredentials(request *weirv1.SubmitRunRequest) error {
 	return nil
 }
 
-// ruleOfEdition maps each edition after the first to the rule that the coordinators need for its features.
-var ruleOfEdition = map[edition.Edition]rules.Rule{
-	2: rules.NewValues, 3: rules.Flow, 4: rules.StreamAccounts, 5: rules.Spot, 6: rules.ForkReplays, 7: rules.MergedOutputs,
-	8: rules.SavedScores, 9: rules.Chains,
+// requireEdition refuses a workflow with a feature that some coordinator or node lacks. subject starts the message.
+func (c *call) requireEdition(ctx context.Context, subject string, compiled *workflow.Workflow) error {
+	if compiled.Edition() <= state.OldestEdition {
+		return nil
+	}
+	return c.RequireFeature(ctx, subject+compiled.NewestFeature(), rules.Chains, compiled.Edition())
 }
 
 // compile builds the run for a request. known pins the resolution of some names.
@@ -267,16 +268,8 @@ func (c *call) compile(ctx context.Context, request *weirv1.SubmitRunRequest, kn
 	if err != nil {
 		return nil, err
 	}
-	need := edition.Need{Edition: compiled.Edition(), Feature: compiled.NewestFeature()}
-	for _, use := range names.used {
-		if use.Kind == access.KindData { // An input may name a dataset in any setting that takes a file.
-			need.Add(edition.Names, "the dataset "+use.Name)
-		}
-	}
-	if need.Edition > edition.First {
-		if err := c.RequireFeature(ctx, request.GetSpecName()+": "+need.Feature, ruleOfEdition[need.Edition], need.Edition); err != nil {
-			return nil, err
-		}
+	if err := c.requireEdition(ctx, request.GetSpecName()+": ", compiled); err != nil {
+		return nil, err
 	}
 	if err := cmp.Or(compiled.CheckLocks(request.GetCode()), c.checkOptionalAliases(compiled, names)); err != nil {
 		return nil, err
@@ -291,9 +284,9 @@ func (c *call) compile(ctx context.Context, request *weirv1.SubmitRunRequest, kn
 		Fresh: request.GetFresh() || request.GetAnew(),
 	}
 	compiled.Fill(run)
-	run.LogFormat = c.formatOfRuns(ctx)
+	run.LogFormat = c.Format()
 	setTurns(run, compiled)
-	if run.LogicalTime, err = c.submittedTime(ctx, compiled.Starts, request.GetTime()); err != nil {
+	if run.LogicalTime, err = submittedTime(compiled.Starts, request.GetTime()); err != nil {
 		return nil, err
 	}
 	// Without digests, the step cache cannot detect changed objects. Built-in operators detect that themselves.
@@ -301,24 +294,10 @@ func (c *call) compile(ctx context.Context, request *weirv1.SubmitRunRequest, kn
 		_, runsCode := workflow.CodeOf(step)
 		run.Fresh = run.Fresh || request.GetLike() != "" || (runsCode && step.Reuse) || step.Children != nil
 	}
-	if slices.ContainsFunc(run.Steps, func(step *weirv1.Step) bool { return step.Job != nil }) {
-		if err := c.RequireRule(ctx, rules.Jobs); err != nil {
-			return nil, err
-		}
-	}
-	if err := c.checkDiskLimits(ctx, run); err != nil {
-		return nil, err
-	}
 	if err := pruneForDrill(run, request.GetDrill()); err != nil {
 		return nil, err
 	}
 	run.Priority = cmp.Or(request.GetPriority(), run.Priority)
-	if run.Priority != 0 && !c.AwaitRule(ctx, rules.Queue) {
-		return nil, errors.New("priority: not supported until all coordinators are upgraded")
-	}
-	if err := c.dropUnsupported(run); err != nil {
-		return nil, err
-	}
 	if err := c.checkNamesFree(run); err != nil {
 		return nil, err
 	}
@@ -343,17 +322,6 @@ func (c *call) compile(ctx context.Context, request *weirv1.SubmitRunRequest, kn
 		run.Steps[i].Faults = append(run.Steps[i].Faults, fault)
 	}
 	return run, nil
-}
-
-// formatOfRuns returns Run.log_format for a new run. In a newly created cluster it waits for the format to be raised,
-// so that the first run follows the same rules as later ones.
-func (c *call) formatOfRuns(ctx context.Context) uint32 {
-	var founded bool
-	c.View(func(m *state.Machine) { founded = m.FoundedWith(rules.Flow) })
-	if c.Has(rules.Flow) || (founded && c.AwaitRule(ctx, rules.Flow)) {
-		return c.Format()
-	}
-	return 0
 }
 
 // checkFaultTarget refuses a fault whose process or training step a step will not have.
@@ -465,9 +433,6 @@ func checkLabels(step *weirv1.Step, nodes []schedule.Node) (warning string, wait
 
 // checkImageNode rejects a step with an image unless some node, whether ready or not, can run it.
 func (c *call) checkImageNode(step *weirv1.Step) error {
-	if workflow.TraitsOf(step.Operator).Deploys && !c.Has(rules.DeploymentIsolation) {
-		return fmt.Errorf("step %s: image: some coordinators run an earlier release that does not support it; upgrade them all", step.Name)
-	}
 	var all []schedule.Node
 	c.View(func(m *state.Machine) { all = m.AllNodes() })
 	if slices.ContainsFunc(all, func(node schedule.Node) bool {
@@ -480,12 +445,6 @@ func (c *call) checkImageNode(step *weirv1.Step) error {
 
 // setSubmitter sets the user, tags, note and request id of a new run.
 func (c *call) setSubmitter(ctx context.Context, run *weirv1.Run, request *weirv1.SubmitRunRequest) error {
-	if !c.Has(rules.Archive) {
-		if len(request.GetTags()) > 0 || request.GetNote() != "" {
-			return status.Error(codes.FailedPrecondition, "tags and notes require a newer release on all coordinators; see 'weir coordinator ls'")
-		}
-		return nil
-	}
 	if err := loggedrun.CheckLabels(request.GetTags(), request.GetNote()); err != nil {
 		return status.Error(codes.InvalidArgument, err.Error())
 	}
@@ -516,76 +475,24 @@ func pruneForDrill(run *weirv1.Run, name string) error {
 	return nil
 }
 
-// checkDiskLimits refuses a run with resources.disk while a coordinator that would ignore the limit can become leader.
-func (c *call) checkDiskLimits(ctx context.Context, run *weirv1.Run) error {
-	if !slices.ContainsFunc(run.Steps, workflow.LimitsDisk) {
-		return nil
-	}
-	return c.RequireRule(ctx, rules.NodeHealth)
-}
-
 // checkNamesFree rejects a run early if its steps would create names that other teams own.
 func (c *call) checkNamesFree(run *weirv1.Run) (err error) {
-	if c.Team() != "" && c.Has(rules.Teams) {
+	if c.Team() != "" {
 		c.ViewAll(func(m *state.Machine) { err = m.CheckClaims(run.Steps, c.Team()) })
 	}
 	return err
 }
 
-// packFiles attaches the files and code of a request to a new run. If the cluster supports it, large file lists and
-// outputs go to the blob store instead of the state (see package cas). Clients of the first release send only paths,
-// and their commands run in the agent's working directory.
+// packFiles attaches the files and code of a request to a new run. Large file lists and outputs go to the blob store
+// instead of the state (see package cas).
 func (c *call) packFiles(ctx context.Context, run *weirv1.Run, request *weirv1.SubmitRunRequest) (err error) {
-	run.Files = request.GetFiles()
-	// An old node could not read stored values, and an old coordinator would reject them as settings.
-	run.Packs = (c.Has(rules.Packs) || (request.GetOwnFolders() && c.AwaitRule(ctx, rules.Packs))) && edition.Edition(run.Edition).Has(edition.StoredValues)
-	if !run.Packs {
-		run.Code = nil
-		return nil
-	}
-	run.OwnFolders, run.Code = request.GetOwnFolders(), slices.Concat(c.storableCode(request.GetCode()), run.Code)
+	run.Files, run.Packs = request.GetFiles(), true
+	run.OwnFolders, run.Code = request.GetOwnFolders(), slices.Concat(storableCode(request.GetCode()), run.Code)
 	run.Files, run.FileList, err = cas.New(c.Blobs()).PackFiles(ctx, run.Files)
 	if err != nil {
 		return fmt.Errorf("store the list of input files: %w", err)
 	}
 	return nil
-}
-
-// dropUnsupported strips the optional fields that older coordinators in the cluster do not support. It returns an error
-// if the run requires such a feature.
-func (c *call) dropUnsupported(run *weirv1.Run) error {
-	c.dropMemoryGrowth(run.Steps)
-	feature := ""
-	for _, step := range run.Steps {
-		if step.Children != nil || step.OutlivesFailure || step.TimeoutMs > 0 || step.GraceMs > 0 {
-			feature = "step " + step.Name
-		}
-	}
-	if run.GoesOn || len(run.Results) > 0 {
-		feature = "'outputs' and 'on_failure'"
-	}
-	if c.Has(rules.Children) || (feature != "" && c.AwaitRule(c.Context(), rules.Children)) {
-		return nil
-	}
-	if feature != "" {
-		return fmt.Errorf("%s: not supported until all coordinators are upgraded", feature)
-	}
-	for _, step := range run.Steps {
-		step.After, step.Reads, step.Reuse = nil, nil, false
-	}
-	return nil
-}
-
-// dropMemoryGrowth keeps the memory of steps constant until all coordinators support raising it. It returns steps.
-func (c *call) dropMemoryGrowth(steps []*weirv1.Step) []*weirv1.Step {
-	if !c.Has(rules.Memory) {
-		for _, step := range steps {
-			for _, group := range step.Groups {
-				group.MemoryGrows = false
-			}
-		}
-	}
-	return steps
 }
 
 // secretChecker returns the function for workflow.Options.Secrets.
