@@ -5,8 +5,6 @@ import (
 	"net"
 	"net/http"
 	"os/exec"
-	"regexp"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -34,34 +32,25 @@ func postJSON(t *testing.T, url, body string) {
 	}
 }
 
-// With a new coordinator and the agent of an earlier release, each kind of active state works, or is refused with the
-// feature and the node. test/cluster has the other conditions.
+// With a new coordinator and the agent of the latest release, each kind of active state works. test/cluster has the other
+// conditions.
 func TestActiveStateWithEarlierAgents(t *testing.T) {
 	soak.Only(t)
-	for _, commit := range release.All() {
-		old := buildRelease(t, commit)
-		for _, row := range activestate.Rows {
-			t.Run(commit+"/"+row.Name, func(t *testing.T) {
-				t.Parallel()
-				node := "old-" + commit + "-" + row.Name
-				w := startWorld(t, node, old)
-				if err := row.Start(w); err != nil {
-					lacksForks := row.Name == "fork" && slices.Contains(release.Before(release.V100), commit)
-					mayRefuse := commit == release.First || commit == release.Second || lacksForks
-					if !mayRefuse || !regexp.MustCompile(`\w: node `+node+` runs an earlier release`).MatchString(err.Error()) {
-						t.Fatal(err)
-					}
-					t.Log("refused:", err)
-					return
-				}
-				if row.Advance != nil {
-					row.Advance(w)
-				}
-				if outcome := row.Finish(w); !strings.HasPrefix(outcome, row.Want) {
-					t.Errorf("the outcome is %s, want %s", outcome, row.Want)
-				}
-			})
-		}
+	old := buildRelease(t, release.Latest())
+	for _, row := range activestate.Rows {
+		t.Run(row.Name, func(t *testing.T) {
+			t.Parallel()
+			w := startWorld(t, "old-"+row.Name, old)
+			if err := row.Start(w); err != nil {
+				t.Fatal(err)
+			}
+			if row.Advance != nil {
+				row.Advance(w)
+			}
+			if outcome := row.Finish(w); !strings.HasPrefix(outcome, row.Want) {
+				t.Errorf("the outcome is %s, want %s", outcome, row.Want)
+			}
+		})
 	}
 }
 

@@ -2,6 +2,8 @@ package e2e
 
 import (
 	"bytes"
+	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -37,7 +39,7 @@ func TestReleasesBuild(t *testing.T) {
 // The soak runs this test before the upgrades on Kubernetes, whose network namespace cannot download the modules of a release.
 func TestReleasesForKubernetesBuild(t *testing.T) {
 	soak.Only(t)
-	t.Log(buildRelease(t, release.Latest()), buildRelease(t, release.V100))
+	t.Log(buildRelease(t, release.Latest()))
 }
 
 // runsSnapshot returns a deterministic encoding of all runs as the leader reports them.
@@ -54,7 +56,7 @@ func (p *controlPlane) runsSnapshot() []byte {
 			for _, step := range response.Run.Steps {
 				step.Reason = "" // The reason for waiting is computed by each leader and is not part of the replicated state.
 			}
-			// Earlier releases return messages in their stored wording.
+			// Early releases return messages in their stored wording.
 			content, err = proto.MarshalOptions{Deterministic: true}.MarshalAppend(content, wording.Response(response.Run))
 		}
 		if err != nil {
@@ -97,17 +99,11 @@ func (p *controlPlane) checkReplicasAgree(programs map[string]string) {
 }
 
 // TestRollingUpgrade upgrades one coordinator at a time. With one old and two new coordinators, all must have the same
-// state. When all are new, the new log format takes effect, and the first release must refuse the data directory.
+// state. When all are new, the new log format takes effect.
 func TestRollingUpgrade(t *testing.T) {
 	soak.Only(t)
 	t.Parallel()
-	for _, commit := range append([]string{release.First}, release.After(release.Second)...) {
-		t.Run(commit, func(t *testing.T) { upgradeCoordinators(t, commit) })
-	}
-}
-
-func upgradeCoordinators(t *testing.T, commit string) {
-	old := buildRelease(t, commit)
+	old := buildRelease(t, release.Latest())
 	current := weirBinary(t)
 	p := startControlPlaneWith(t, old, "local", threeTempDirs(t))
 	programs := map[string]string{"c1": old, "c2": old, "c3": old}
@@ -136,34 +132,72 @@ func upgradeCoordinators(t *testing.T, commit string) {
 			p.checkReplicasAgree(programs)
 		}
 	}
-	if commit != release.First {
-		p.checkReplicasAgree(programs)
-		return
-	}
-	snapshots := func(id string) int {
-		found, err := filepath.Glob(filepath.Join(p.dirs[id], id, "snapshots", "*-*"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		return len(slices.DeleteFunc(found, func(name string) bool { return filepath.Ext(name) == ".tmp" }))
-	}
-	for deadline := time.Now().Add(hang.Timeout); snapshots("c1") < 2; time.Sleep(50 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatal("timed out waiting for the new log format")
-		}
-	}
 	p.checkReplicasAgree(programs)
+}
 
-	p.kill("c1")
-	p.binary = old
-	p.start("c1")
-	if err := p.processes["c1"].Wait(); err == nil {
-		t.Error("the old binary exited successfully on a new data directory")
+// A cluster of every release before the latest is stopped during a training job. The current build converts its state,
+// refuses its agents, and finishes the job.
+func TestUpgradeWithAStop(t *testing.T) {
+	soak.Only(t)
+	workflow := fmt.Sprintf(longTraining, absPath(t, "..", "..", "examples", "digits", "digits.csv.gz"), 300)
+	for _, commit := range release.Upgradable() {
+		if commit != release.Latest() {
+			t.Run(commit, func(t *testing.T) { startRelease(t, commit).upgradeWithAStop(commit, workflow) })
+		}
 	}
-	// The old binary finds a marker file in place of its log before it reads any snapshot.
-	// docs/operations/troubleshooting.md explains the resulting error.
-	log, err := os.ReadFile(filepath.Join(rootDir, "plane-c1.log"))
-	if err != nil || !bytes.Contains(log, []byte("invalid database")) {
-		t.Errorf("the old binary's error differs from the documented one: %v\n%s", err, log[max(len(log)-500, 0):])
+}
+
+func (a *planeAgents) upgradeWithAStop(commit, workflow string) {
+	t, old, current := a.t, a.binary, weirBinary(a.t)
+	id := a.submitWith(t, commit, workflow)
+	a.awaitVersion(id, 600) // It has a checkpoint.
+	nodes := slices.Sorted(maps.Keys(a.running))
+	for _, name := range nodes {
+		a.stop(name)
 	}
+	for coordinator := range a.dirs {
+		a.kill(coordinator)
+	}
+	a.binary = current
+	for coordinator := range a.dirs {
+		a.controlPlane.start(coordinator)
+	}
+	a.awaitStable()
+
+	a.start(nodes[0], old)
+	awaitPlaneLog(t, "node "+nodes[0]+": runs a release before 1.3.0")
+	a.stop(nodes[0])
+	for _, name := range nodes {
+		a.start(name, current)
+	}
+	if digest, _ := a.awaitDigest(id); digest == "" {
+		t.Error("the training job has no digest")
+	}
+	for _, name := range nodes {
+		a.stop(name)
+	}
+	a.checkReplicasAgree(map[string]string{"c1": current, "c2": current, "c3": current})
+
+	a.kill("c1")
+	a.binary = old
+	a.controlPlane.start("c1")
+	if err := a.processes["c1"].Wait(); err == nil {
+		t.Error("the old binary exited successfully on a converted data directory")
+	}
+	if commit == release.First { // It finds a note in place of its log. docs/operations/troubleshooting.md explains the error.
+		awaitPlaneLog(t, "invalid database")
+	}
+}
+
+// awaitPlaneLog waits until a coordinator has logged a text.
+func awaitPlaneLog(t *testing.T, text string) {
+	t.Helper()
+	for deadline := time.Now().Add(hang.Timeout); time.Now().Before(deadline); time.Sleep(50 * time.Millisecond) {
+		for _, id := range []string{"c1", "c2", "c3"} {
+			if log, err := os.ReadFile(filepath.Join(rootDir, "plane-"+id+".log")); err == nil && bytes.Contains(log, []byte(text)) {
+				return
+			}
+		}
+	}
+	t.Fatalf("no coordinator has logged %q", text)
 }

@@ -66,12 +66,7 @@ func TestPythonResumesScriptsOfEarlierReleases(t *testing.T) {
 // A gang of two ranks trains while every coordinator and agent is upgraded, and then survives the crash of an agent.
 func TestPythonScriptContinuesDuringUpgrade(t *testing.T) {
 	soak.Only(t)
-	for _, commit := range release.After(release.V100) {
-		t.Run(commit, func(t *testing.T) { upgradeUnderScript(t, commit) })
-	}
-}
-
-func upgradeUnderScript(t *testing.T, commit string) {
+	commit := release.Latest()
 	old, current := buildRelease(t, commit), weirBinary(t)
 	c := withPyTorch(startControlPlaneWith(t, old, "local", threeTempDirs(t)))
 	nodes := []string{"script-a-" + commit, "script-b-" + commit}

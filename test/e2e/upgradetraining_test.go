@@ -192,34 +192,31 @@ func TestTrainingSpansReleases(t *testing.T) {
 	soak.Only(t)
 	workflow := fmt.Sprintf(longTraining, absPath(t, "..", "..", "examples", "digits", "digits.csv.gz"), 30)
 	workflow = edit.First(workflow, "replicas: 4", "replicas: 5\n      clip_norm: 0.5")
-	for _, commit := range release.After(release.Second) {
-		t.Run(commit, func(t *testing.T) {
-			agents := &planeAgents{startControlPlane(t, "local", []string{t.TempDir()}), make(map[string]*exec.Cmd)}
-			addNode := func(name, program string) {
-				agents.start(name, program, "--cpus", "1") // Five workers do not fit.
-				t.Cleanup(func() { agents.stop(name) })
-				agents.awaitAgents()
-			}
-			addNode(commit+"-old", buildRelease(t, commit))
-			want, _ := agents.awaitDigest(agents.submitWith(t, commit, workflow))
+	commit := release.Latest()
+	agents := &planeAgents{startControlPlane(t, "local", []string{t.TempDir()}), make(map[string]*exec.Cmd)}
+	addNode := func(name, program string) {
+		agents.start(name, program, "--cpus", "1") // Five workers do not fit.
+		t.Cleanup(func() { agents.stop(name) })
+		agents.awaitAgents()
+	}
+	addNode(commit+"-old", buildRelease(t, commit))
+	want, _ := agents.awaitDigest(agents.submitWith(t, commit, workflow))
 
-			addNode(commit+"-new", weirBinary(t))
-			id := agents.submitWith(t, commit, edit.First(workflow, "workers: 2", "workers: 5"))
-			if got, restarts := agents.awaitDigest(id); got != want || restarts > 0 {
-				t.Errorf("digest = %s after %d restarts, want %s as with the earlier release alone", got, restarts, want)
-			}
-			response, err := agents.client.Control().GetRun(t.Context(), &weirv1.GetRunRequest{Run: id})
-			if err != nil {
-				t.Fatal(err)
-			}
-			placements := make(map[string]bool)
-			for _, task := range runview.Step(response.Run, "train").GetTasks() {
-				placements[fmt.Sprint(task.Role, " on ", task.Node)] = true
-			}
-			if len(placements) != 4 {
-				t.Errorf("the job had %v, want both roles on both nodes", placements)
-			}
-		})
+	addNode(commit+"-new", weirBinary(t))
+	id := agents.submitWith(t, commit, edit.First(workflow, "workers: 2", "workers: 5"))
+	if got, restarts := agents.awaitDigest(id); got != want || restarts > 0 {
+		t.Errorf("digest = %s after %d restarts, want %s as with the earlier release alone", got, restarts, want)
+	}
+	response, err := agents.client.Control().GetRun(t.Context(), &weirv1.GetRunRequest{Run: id})
+	if err != nil {
+		t.Fatal(err)
+	}
+	placements := make(map[string]bool)
+	for _, task := range runview.Step(response.Run, "train").GetTasks() {
+		placements[fmt.Sprint(task.Role, " on ", task.Node)] = true
+	}
+	if len(placements) != 4 {
+		t.Errorf("the job had %v, want both roles on both nodes", placements)
 	}
 }
 
@@ -228,9 +225,7 @@ func TestTrainingContinuesDuringUpgrade(t *testing.T) {
 	soak.Only(t)
 	const epochs = 2200 // 26,400 steps, of which replacing every process of the cluster takes up to 17,000
 	workflow := fmt.Sprintf(longTraining, absPath(t, "..", "..", "examples", "digits", "digits.csv.gz"), epochs)
-	for _, commit := range release.Upgradable() {
-		t.Run(commit, func(t *testing.T) { startRelease(t, commit).upgradeDuring(commit, workflow) })
-	}
+	startRelease(t, release.Latest()).upgradeDuring(release.Latest(), workflow)
 }
 
 // The job writes checkpoints of both releases. Its model must also be as good a start for the next day as the undisturbed one.

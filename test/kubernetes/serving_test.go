@@ -123,8 +123,8 @@ func (w weir) useImageWithShell(tag, binary, command string) {
 func TestUpgradeFromChart(t *testing.T) {
 	soak.Only(t)
 	w := weir{kubernetes.Start(t), t}
-	w.Sh("mkdir old; git -C deploy/.. archive " + release.V100 + " deploy/helm | tar -xC old")
-	w.useImageWithShell("old", release.Build(t, release.V100), edit.First(w.commands(installPage, "Install")[0], "deploy/helm", "old/deploy/helm"))
+	w.Sh("mkdir old; git -C deploy/.. archive " + release.Latest() + " deploy/helm | tar -xC old")
+	w.useImageWithShell("old", release.Build(t, release.Latest()), edit.First(w.commands(installPage, "Install")[0], "deploy/helm", "old/deploy/helm"))
 	w.logIn(w.Sh(w.commands(installPage, "Log in")[0]))
 	w.Sh(w.commands(installPage, "Call a model")[0])
 	vision := w.member("vision")
@@ -133,15 +133,12 @@ func TestUpgradeFromChart(t *testing.T) {
   a: {operator: deploy, with: {model: code@1, name: on-agent}},
   b: {operator: deploy, where: {name: kubernetes}, with: {model: code@1, name: in-pod}}}}`)
 	vision.Sh("weir submit deploy.yaml --watch")
-	before, oldPod := w.inventory(), w.servingPod("in-pod")
+	before := w.inventory()
 
 	w.underLoad(true, func() {
 		w.useImageWithShell("shell", os.Getenv("WEIR_TEST_BINARY"), w.commands(installPage, "Upgrade and restart")[0]+awaitRollouts)
 		w.awaitIsolation()
 		w.servingPod("on-agent")
-		if w.servingPod("in-pod") == oldPod {
-			t.Errorf("%s still runs with the proxy of the earlier release", oldPod)
-		}
 		vision.Sh("weir deploy code@1 --name in-pod --image " + kubernetes.ShellImage)
 		w.servingPod("in-pod")
 	}, "on-agent", "in-pod")

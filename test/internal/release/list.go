@@ -14,7 +14,7 @@ func All() []string {
 	return []string{First, Second, "48085094", "7c7b6b32", V100, "a0c3841f", "6eb0ca67e", "0b9ea5963"}
 }
 
-// Upgradable returns All and two commits between the first two releases, from which a running cluster can be upgraded too.
+// Upgradable returns All and two commits between the first two releases, whose clusters can be upgraded too.
 func Upgradable() []string { return slices.Insert(All(), 1, "fa95979", "b9b8e6a1") }
 
 // Latest returns the commit of the newest release.

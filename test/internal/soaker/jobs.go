@@ -215,11 +215,11 @@ var jobs = []job{
 		exclusive: true, // Its clusters are idle at first, and then need the whole machine.
 	},
 	{name: "replicas", minutes: 7, contents: "the comparison of replicas with 100,000 runs and deployments", tests: e2e("TestComparisonOfLargeStates")},
-	{name: "upgrade", minutes: 6, contents: "rolling upgrades from every release, and their agents", setupTest: "TestReleasesBuild", tests: e2e(`
-		TestReleasesBuild TestRollingUpgrade TestActiveStateWithEarlierAgents TestLegacyPortsServeAfterAnUpgrade TestScheduleKeepsItsFilesAfterAnUpgrade`)},
+	{name: "upgrade", minutes: 4, contents: "a rolling upgrade from the last release, and its agents", setupTest: "TestReleasesBuild", tests: e2e(`
+		TestReleasesBuild TestRollingUpgrade TestActiveStateWithEarlierAgents TestTrainingContinuesDuringUpgrade TestScheduleKeepsItsFilesAfterAnUpgrade`)},
 	{
-		name: "upgrade-training", minutes: 6, contents: "training that continues during an upgrade from every release",
-		setupTest: "TestReleasesBuild", tests: e2e("TestReleasesBuild TestTrainingContinuesDuringUpgrade"),
+		name: "upgrade-stopped", minutes: 6, contents: "an upgrade with a stop during training, from every earlier release",
+		setupTest: "TestReleasesBuild", tests: e2e("TestReleasesBuild TestUpgradeWithAStop"),
 	},
 	{
 		name: "upgrade-live", minutes: 5, contents: "a large table and a script during an upgrade from the last release, and jobs that span two releases",
@@ -245,8 +245,7 @@ var jobs = []job{
 		tests:     map[string]string{"test/e2e": "TestReleasesForKubernetesBuild", "test/kubernetes": "TestUpgradeFromManifests"},
 	},
 	{
-		name: "kubernetes-chart-upgrade", minutes: 4, contents: "an upgrade from the chart of 1.0.0 under requests, which moves user code into pods",
-		exclusive: true, // A leader of 1.0.0 exits if the writes of another job stall its disk.
+		name: "kubernetes-chart-upgrade", minutes: 4, contents: "an upgrade from the last release's chart under requests",
 		setupTest: "TestReleasesForKubernetesBuild",
 		tests:     map[string]string{"test/e2e": "TestReleasesForKubernetesBuild", "test/kubernetes": "TestUpgradeFromChart"},
 	},
