@@ -41,7 +41,7 @@ func (c *Coordinator) prepareState(ctx context.Context, l *leaderState) {
 }
 
 // isOldNode reports whether a node's agent is from a release that this one does not admit.
-func isOldNode(node *weirv1.Node) bool { return edition.Edition(node.Edition) < state.OldestEdition }
+func isOldNode(node *weirv1.Node) bool { return edition.Edition(node.Edition) < edition.Released }
 
 // disconnectOldNodes marks the nodes of old releases as lost, without waiting for their leases. Until then they would get
 // tasks, and lower the edition of new runs.

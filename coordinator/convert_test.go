@@ -45,7 +45,7 @@ func withOldCluster(t *testing.T, format uint32, tails map[string][]string, test
 			f.check(nil, raft.BootstrapCluster(cfg, storage.Logs, storage.Stable, storage.Snapshots, nil, servers))
 			entries := []*weirv1.Entry{{Command: &weirv1.Entry_Coordinators{Coordinators: members}}}
 			for _, name := range append([]string{"old"}, tails[id]...) {
-				node := &weirv1.Node{Name: name, Edition: uint32(state.OldestEdition - 1), Capacity: &weirv1.Resources{CpuMillis: 1000}}
+				node := &weirv1.Node{Name: name, Edition: uint32(edition.Released - 1), Capacity: &weirv1.Resources{CpuMillis: 1000}}
 				entries = append(entries, &weirv1.Entry{Command: &weirv1.Entry_NodeJoined{NodeJoined: node}})
 			}
 			for i, entry := range entries {
@@ -182,7 +182,7 @@ func TestPeersOfOldReleasesAreRefused(t *testing.T) {
 			_, err = stream.Recv()
 			return err
 		}
-		checkOldReleaseRefused(t, "node n", register(state.OldestEdition-1))
-		f.check(nil, register(state.OldestEdition))
+		checkOldReleaseRefused(t, "node n", register(edition.Released-1))
+		f.check(nil, register(edition.Released))
 	})
 }

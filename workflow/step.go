@@ -279,11 +279,6 @@ func processCount(value any) int {
 	return max(intOr(value, 1), 1)
 }
 
-// LimitsDisk reports whether a step sets resources.disk.
-func LimitsDisk(step *weirv1.Step) bool {
-	return slices.ContainsFunc(step.GetGroups(), func(g *weirv1.TaskGroup) bool { return g.GetResources().GetDiskBytes() > 0 })
-}
-
 func resourcesOf(settings map[string]any) *weirv1.Resources {
 	cpu, isFloat := settings["cpu"].(float64)
 	if !isFloat {

@@ -20,7 +20,7 @@ func (c change) decideHosting(run *weirv1.Run, step *weirv1.Step) {
 		return
 	}
 	step.MayHost = false
-	isSupported := rules.Rule(run.LogFormat) >= rules.Hosting && edition.Edition(run.Edition).Has(edition.Hosting)
+	isSupported := rules.Rule(run.LogFormat) >= rules.Hosting && edition.Edition(run.Edition).Has(rules.HostingEdition)
 	if isSupported && faultsAllowHosting(run, step) && topology.CanHost(step) && c.hasOneMachineFor(step) {
 		topology.Host(step)
 	}

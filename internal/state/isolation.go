@@ -47,7 +47,7 @@ func (m *Machine) RefusesUserCode(d *weirv1.Deployment, task *weirv1.Task) bool 
 func (c change) beginIsolation() {
 	isOutdated := func(node *weirv1.Node) bool {
 		isActive := node.Connected || c.now.Sub(proc.DisconnectedAt(node)) < gatewayLinger
-		return isActive && (node.Gateway != "" || runsPods(node)) && !edition.Edition(node.Edition).Has(edition.DeploymentIsolation)
+		return isActive && (node.Gateway != "" || runsPods(node)) && !edition.Edition(node.Edition).Has(rules.IsolationEdition)
 	}
 	if !c.Has(rules.DeploymentIsolation) || !c.AwaitsIsolation() || slices.ContainsFunc(c.state.Nodes, isOutdated) {
 		return

@@ -29,7 +29,6 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/state/access"
@@ -201,12 +200,9 @@ func (c change) timestamp() *timestamppb.Timestamp { return timestamppb.New(c.no
 // release that introduced each format. Formats up to 11 are released and final: a new Rule has the value 12.
 const Format = 12
 
-// OldestFormat and OldestEdition are those of release 1.3.0, the only earlier release that may run in a cluster with this
-// one. A leader serves no state of an older format, and admits no node of an older edition (F5).
-const (
-	OldestFormat                  = 11
-	OldestEdition edition.Edition = 8
-)
+// OldestFormat is that of release 1.3.0, the only earlier release that may run in a cluster with this one. A leader serves
+// no state of an older format, and admits no node from before edition.Released (F5).
+const OldestFormat = 11
 
 // ErrNewer marks an entry or snapshot whose format this binary does not support. The coordinator must then exit,
 // because it cannot compute the cluster's state beyond that point (F3).

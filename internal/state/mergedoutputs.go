@@ -14,7 +14,7 @@ import (
 // MergesOutputs reports whether the ranks of a step merge their files (GA8). The result does not change during a round,
 // so all ranks agree.
 func MergesOutputs(run *weirv1.Run, step *weirv1.Step) bool {
-	isSupported := rules.Rule(run.LogFormat) >= rules.MergedOutputs && edition.Edition(run.Edition).Has(edition.MergedOutputs)
+	isSupported := rules.Rule(run.LogFormat) >= rules.MergedOutputs && edition.Edition(run.Edition).Has(rules.AuditsEdition)
 	return isSupported && step.Gang != nil && step.Job == nil && len(step.Tasks) > 1
 }
 

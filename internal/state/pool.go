@@ -131,25 +131,12 @@ func (m *Machine) PoolNamed(name string) *weirv1.Deployment {
 
 // editionOf returns the edition that a node must support to run a process of a pool or deployment.
 func (m *Machine) editionOf(d *weirv1.Deployment) edition.Edition {
-	if d.Pool == route.Overflow {
-		return edition.OverflowPool
-	}
 	if deploy.IsPool(d) {
-		return edition.SharedServing
+		return edition.First
 	}
 	e := edition.Edition(m.run(cmp.Or(d.Next.GetRunId(), d.RunId)).GetEdition())
 	if len(d.Layout.GetDropped())+len(d.Next.GetVersion().GetLayout().GetDropped())+len(d.Trial.GetVersion().GetLayout().GetDropped()) > 0 {
 		return max(e, edition.DroppedInputs)
-	}
-	if d.UserCode {
-		return max(e, edition.DeploymentIsolation)
-	}
-	if deploy.IsSharded(d) {
-		return max(e, edition.ShardedServing)
-	}
-	// Earlier releases would ignore a layout, and return wrong predictions.
-	if d.Layout != nil || d.Next.GetVersion().GetLayout() != nil || d.Trial.GetVersion().GetLayout() != nil {
-		return max(e, edition.ImportedModels)
 	}
 	return e
 }

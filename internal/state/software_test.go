@@ -14,11 +14,11 @@ func cachedGang(t *testing.T) (*log, []string) {
 	t.Helper()
 	l := newLog()
 	node := nodeJoined("a")
-	node.GetNodeJoined().Edition = uint32(edition.Third)
+	node.GetNodeJoined().Edition = uint32(edition.Released)
 	l.mustApply(t, node)
 	entry := reusable("one")
 	run := entry.GetSubmit()
-	run.LogFormat, run.Edition, run.OwnFolders, run.Packs = 6, uint32(edition.Third), true, true
+	run.LogFormat, run.Edition, run.OwnFolders, run.Packs = 6, uint32(edition.Released), true, true
 	step := run.Steps[0]
 	step.Operator, step.Config, step.Gang = "command", `{"command":["python3"]}`, new(weirv1.CommandGang)
 	step.Groups[0].Role, step.Groups[0].Count = weirv1.Role_ROLE_COMMAND, 2

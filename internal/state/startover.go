@@ -84,7 +84,7 @@ func (c change) settleGap(o proc.Ref, finding *weirv1.JournalFinding) error {
 	if step.StartOverWithinMs != nil {
 		gap.Limit = rules.Milliseconds(*step.StartOverWithinMs)
 	}
-	if !edition.Edition(o.Run.Edition).Has(edition.AuditedScripts) { // Its next agent may be unable to start over.
+	if !edition.Edition(o.Run.Edition).Has(rules.AuditsEdition) { // Its next agent may be unable to start over.
 		gap.Restore = nil
 	}
 	obstacle := gap.Obstacle(c.now)
@@ -196,7 +196,7 @@ func (c change) planResumption(run *weirv1.Run, step *weirv1.Step) {
 	}
 }
 
-// isAudited reports whether a step is a reproducible command that follows edition.AuditedScripts.
+// isAudited reports whether a step is a reproducible command that audits its restores.
 func isAudited(run *weirv1.Run, step *weirv1.Step) bool {
-	return step.GetReproducible() && edition.Edition(run.Edition).Has(edition.AuditedScripts)
+	return step.GetReproducible() && edition.Edition(run.Edition).Has(rules.AuditsEdition)
 }

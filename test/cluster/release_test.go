@@ -38,7 +38,7 @@ func (c *cluster) startOnDisk(directory string) {
 
 // For each log format, testdata holds a coordinator's data directory and the blob store as the first release with that
 // format left them during a training job, and the digest that the release produced. The current code must resume the
-// job, and from state.OldestEdition produce the same digest. From format 6, other work is in progress too, and must end as in the file outcome.
+// job, and from edition.Released produce the same digest. From format 6, other work is in progress too, and must end as in the file outcome.
 //
 // To add a release, copy the tests of this package to its worktree and run there:
 //
@@ -74,7 +74,7 @@ func TestResumesDataOfEarlierReleases(t *testing.T) {
 				runs := nightly{c, client, client.Control()}.runs()
 				run := c.watch(client, runs[slices.IndexFunc(runs, func(r *weirv1.Run) bool { return r.Workflow == "training" })].Id, nil)
 				step := run.Steps[1]
-				isExact := edition.Edition(run.Edition) >= state.OldestEdition
+				isExact := edition.Edition(run.Edition) >= edition.Released
 				if run.State != weirv1.RunState_RUN_STATE_SUCCEEDED || (isExact && step.Outputs["digest"] != string(digest)) || step.Assignment.GetRestore().GetVersion() == 0 {
 					t.Errorf("%s\nresumed from version %d with digest %s, want %s",
 						describe(run), step.Assignment.GetRestore().GetVersion(), step.Outputs["digest"], digest)

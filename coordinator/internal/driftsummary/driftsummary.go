@@ -77,9 +77,6 @@ func describeDrift(v *weirv1.RecordFigures) (sentences []string) {
 		drifted = append(slices.Clip(drifted), v.DriftedPrediction)
 	}
 	for _, d := range drifted {
-		if v.DriftRecords == 0 { // A process of an earlier release uses moments, which one outlier can move.
-			break
-		}
 		text := fmt.Sprintf("%s (PSI %.2f: %s)", d.Name, d.Psi, d.Detail)
 		if d.Psi > drift.Large {
 			large = append(large, text)

@@ -336,7 +336,7 @@ func (mon *Monitor) checkJob(ctx context.Context, training string, job jobWatch,
 		job.index, job.at = w.Assigned, now
 	}
 	job.hasUnresponsive, job.async = false, w.Async
-	w.RunsProgram = w.RunsProgram && advancedAt.IsZero() // Workers of an older release never report the end of their start-up.
+	w.RunsProgram = w.RunsProgram && advancedAt.IsZero() // A job that has advanced has started, even if that report was lost.
 	if !w.AwaitsUntil.IsZero() && len(w.Tasks) > 0 {
 		job.hasUnresponsive = true
 		if now.After(w.AwaitsUntil) {

@@ -12,6 +12,7 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/serve/auth"
 	"github.com/weir-ml/weir/internal/serve/route"
+	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/state/stateview"
 )
 
@@ -174,7 +175,7 @@ func TestSecretsOpenOnlyOneDeployment(t *testing.T) {
 }
 
 func TestUpgradeMovesUserCodeWhileItServes(t *testing.T) {
-	s := newChart(t, edition.DeploymentIsolation-1)
+	s := newChart(t, rules.IsolationEdition-1)
 	s.deploy("a", firstWithCode, "")
 	s.load()
 	if task := s.wantServed("v10 shared on n1"); !slices.Equal(s.rulesOf(task).Secrets, s.table.Doors.Secrets) {
@@ -194,7 +195,7 @@ func TestUpgradeMovesUserCodeWhileItServes(t *testing.T) {
 }
 
 func TestMoveWaitsForARunningCandidate(t *testing.T) {
-	s := newChart(t, edition.DeploymentIsolation-1)
+	s := newChart(t, rules.IsolationEdition-1)
 	s.deploy("a", firstWithCode, `, "isolated": true`)
 	s.load()
 	s.deploy("a", firstWithCode+1, `, "traffic": 0.1`)

@@ -1,5 +1,7 @@
 // Package jsonarray splits a JSON document into records without loading all of it. The document is an array of objects,
 // or a sequence of objects with any whitespace between them. Start with New.
+//
+// It cannot use encoding/json/jsontext, which stops for good at NaN, as Python writes it, and at the first invalid record.
 package jsonarray
 
 import (

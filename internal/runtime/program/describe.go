@@ -43,13 +43,12 @@ type describeRequest struct {
 	Seed      uint64          `json:"seed"`
 	Threads   int             `json:"threads"`
 	// Only the Python package receives these fields; they are not part of the public protocol.
-	Sample       *sample        `json:"sample,omitempty"`
-	Base         *baseRequest   `json:"base,omitempty"`
-	Device       string         `json:"device,omitempty"`
-	KeepsTF32    bool           `json:"keeps_tf32,omitempty"`
-	LazyFromData bool           `json:"lazy_from_data,omitempty"`
-	Scaled       bool           `json:"scaled,omitempty"` // whether normalization changes any feature
-	Towers       *towersRequest `json:"towers,omitempty"`
+	Sample    *sample        `json:"sample,omitempty"`
+	Base      *baseRequest   `json:"base,omitempty"`
+	Device    string         `json:"device,omitempty"`
+	KeepsTF32 bool           `json:"keeps_tf32,omitempty"`
+	Scaled    bool           `json:"scaled,omitempty"` // whether normalization changes any feature
+	Towers    *towersRequest `json:"towers,omitempty"`
 	// Processing enables the methods prepare and finish. Raw are the columns that prepare receives unparsed.
 	Processing bool              `json:"processing,omitempty"`
 	Raw        []model.RawColumn `json:"raw,omitempty"`
@@ -141,7 +140,6 @@ func (p *Program) newDescribeRequest() *describeRequest {
 		r.PipelineShards = p.cfg.PipelineShards
 		r.SharedWeights = r.PipelineShards > 0 && schema.Edition.Has(encoding.SharedWeights)
 		r.SeparateTables = schema.Edition.Has(encoding.SeparateTables)
-		r.LazyFromData = true
 		r.KeepsTF32 = r.Device != ""
 		r.Scaled = slices.ContainsFunc(schema.Features, func(f model.Feature) bool { return f.Offset != 0 || f.Scale != 1 })
 		if s := p.cfg.Sample; s.Rows > 0 {

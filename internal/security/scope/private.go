@@ -77,7 +77,7 @@ func (p Private) Allows(path string, opened os.FileInfo) bool {
 	return err == nil && os.SameFile(info, opened) && !p.Contains(resolved)
 }
 
-// Buckets returns the bucket policy of a scope. A nil scope comes from a leader of an earlier release, and selects the
+// Buckets returns the bucket policy of a scope. A nil scope is that of a process outside a cluster, and selects the
 // open mode.
 func Buckets(scope *weirv1.TaskScope, storeURL string) *bucket.Policy {
 	if client, ok := proxy.Open(storeURL); ok {

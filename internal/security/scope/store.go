@@ -38,7 +38,7 @@ var (
 	_ cas.Guard  = (*Store)(nil)
 )
 
-// New limits a store to a scope. A nil scope comes from a leader of an earlier release, and sets no limit.
+// New limits a store to a scope. A nil scope is that of a process outside a cluster, and sets no limit.
 func New(blobs blob.Store, scope *weirv1.TaskScope) *Store {
 	if scope == nil {
 		scope = &weirv1.TaskScope{OnlyTeam: true, Writable: []string{""}}

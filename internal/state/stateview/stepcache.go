@@ -72,7 +72,7 @@ func CacheableResult(m *state.Machine, run, name string) (StepResult, bool) {
 	if r == nil {
 		return StepResult{}, false
 	}
-	if workflow.RecordsSoftware(m.RunByID(run), step) {
+	if workflow.RecordsSoftware(step) {
 		r.Software = step.Software.GetDigest()
 		if r.Software == "" || step.Software.Mixed {
 			return StepResult{}, false

@@ -297,7 +297,7 @@ func inputPaths(run *weirv1.Run) []string {
 
 // softwareCheck returns what the agent of a task has to inspect, or nil.
 func softwareCheck(o proc.Ref) *weirv1.SoftwareCheck {
-	if o.Step == nil || o.ID.Role == weirv1.Role_ROLE_PS || !workflow.RecordsSoftware(o.Run, o.Step) {
+	if o.Step == nil || o.ID.Role == weirv1.Role_ROLE_PS || !workflow.RecordsSoftware(o.Step) {
 		return nil
 	}
 	// Only the first node of a job runs its script, and a worker needs a directory for the user's code.

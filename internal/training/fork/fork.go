@@ -337,8 +337,8 @@ func isScored(c *workflow.TrainConfig, step uint64) bool {
 //
 // If the parent improved after the fork point, its best model up to that point is not marked, and may not have been kept.
 // Start then returns the last scored checkpoint, which is the most likely to be the best. If an earlier model turns out
-// to be the best, the fork must replay from step 0. A fork that cannot replay inherits nothing in this case.
-func (b *Branch) Start(checkpoints []*weirv1.Checkpoint, canReplay bool) (newest, best *weirv1.Checkpoint) {
+// to be the best, the fork must replay from step 0.
+func (b *Branch) Start(checkpoints []*weirv1.Checkpoint) (newest, best *weirv1.Checkpoint) {
 	var lastScored *weirv1.Checkpoint
 	for _, c := range checkpoints {
 		if c.GetBest() {
@@ -358,14 +358,10 @@ func (b *Branch) Start(checkpoints []*weirv1.Checkpoint, canReplay bool) (newest
 	switch {
 	case b.config.Fork.Inspect > 0: // An inspection outputs no model.
 		return newest, nil
-	case best == nil:
-		return newest, lastScored
-	case best.GetVersion() <= b.at:
+	case best != nil && best.GetVersion() <= b.at:
 		return newest, best
-	case canReplay:
-		return newest, lastScored
 	}
-	return nil, nil
+	return newest, lastScored
 }
 
 // ParseSteps parses a training step such as "103", or a range such as "103..110".

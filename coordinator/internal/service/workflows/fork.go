@@ -146,7 +146,7 @@ func (c *call) keepEdition(run, original *weirv1.Run) error {
 	if err != nil {
 		return err
 	}
-	if compiled.Edition() > max(edition.Edition(original.Edition), state.OldestEdition) {
+	if compiled.Edition() > max(edition.Edition(original.Edition), edition.Released) {
 		return fmt.Errorf("run %d follows the rules of an earlier release, which lack %s; fork a new run from 'weir submit --from-run %[1]d'",
 			original.Number, compiled.NewestFeature())
 	}

@@ -64,7 +64,7 @@ func (c *call) inheritCheckpoint(
 	if err != nil || len(checkpoints) == 0 {
 		return err
 	}
-	newest, best := plan.Start(checkpoints, true)
+	newest, best := plan.Start(checkpoints)
 	for _, needed := range []*weirv1.Checkpoint{newest, cmp.Or(best, newest)} {
 		if needed == nil {
 			return nil

@@ -69,7 +69,7 @@ func (h Handler) InspectData(ctx context.Context, request *weirv1.InspectDataReq
 	}
 	response := describeProfile(profile)
 	response.Data = data
-	p, err := proposal.Options{Label: request.GetLabel(), Edition: c.Edition()}.New(data, profile.Profile)
+	p, err := proposal.Options{Label: request.GetLabel()}.New(data, profile.Profile)
 	if err != nil {
 		response.Problem = strings.TrimPrefix(err.Error(), data+": ")
 		return response, nil
@@ -109,7 +109,7 @@ func (h Handler) ProposeWorkflow(ctx context.Context, request *weirv1.ProposeWor
 		if err := json.Unmarshal([]byte(request.GetTrial()), &board); err != nil {
 			return nil, status.Errorf(codes.InvalidArgument, "trial: %v; pass the output of 'weir trial'", err)
 		}
-		p.Adopt(board, c.Edition())
+		p.Adopt(board)
 	}
 	overrides := proposal.Overrides{
 		Name: cmp.Or(request.GetName(), nameOfData(name)), Class: request.GetClass(), Deploy: request.Deploy, Settings: request.GetSettings(),
@@ -131,7 +131,7 @@ func (c *call) propose(
 	ctx context.Context, request *weirv1.ProposeWorkflowRequest, name string, file cas.File,
 ) (p *proposal.Proposal, notes []string, err error) {
 	options := proposal.Options{
-		Label: request.GetLabel(), Categorical: request.GetCategorical(), Edition: c.Edition(), Class: request.GetClass(), Settings: request.GetSettings(),
+		Label: request.GetLabel(), Categorical: request.GetCategorical(), Class: request.GetClass(), Settings: request.GetSettings(),
 	}
 	_ = json.Unmarshal([]byte(request.GetSettings()["split.text"]), &options.Text) // WorkflowFor reports an invalid value.
 	for _, setting := range []string{"split.weight", "split.group"} {

@@ -248,7 +248,7 @@ func checkCredentials(request *weirv1.SubmitRunRequest) error {
 
 // requireEdition refuses a workflow with a feature that some coordinator or node lacks. subject starts the message.
 func (c *call) requireEdition(ctx context.Context, subject string, compiled *workflow.Workflow) error {
-	if compiled.Edition() <= state.OldestEdition {
+	if compiled.Edition() <= edition.Released {
 		return nil
 	}
 	return c.RequireFeature(ctx, subject+compiled.NewestFeature(), rules.Chains, compiled.Edition())
