@@ -262,8 +262,8 @@ func wrapLoading(version *weirv1.ServedVersion, err error) error {
 	return protocol.Errorf(http.StatusServiceUnavailable, "load version %d of model %s: %v", version.GetVersion(), version.GetModel(), reader.WithRemedy(err))
 }
 
-// digestOf returns the digest of a version's parameters. It prefers the loaded model's, because coordinators of the
-// first release do not send one.
+// digestOf returns the digest of a version's parameters. It prefers the loaded model's, because a stored deployment
+// may have none.
 func (p *Process) digestOf(version *weirv1.ServedVersion) string {
 	if v := p.cache.find(version); v != nil {
 		return v.digest

@@ -7,8 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/serve/auth"
 	"github.com/weir-ml/weir/internal/wait/backoff"
@@ -35,8 +33,6 @@ type reconciler struct {
 	retries  chan *desiredVersion // receives versions whose backoff has expired
 	tasks    sync.WaitGroup
 	statuses *statusQueue
-	// isLegacy is set if the coordinators are of the first release, which assigns one model per process.
-	isLegacy bool
 }
 
 // desiredVersion is a version that must stay in memory for a deployment.
@@ -48,7 +44,7 @@ type desiredVersion struct {
 	entry      *cacheEntry // pinned; nil until loaded
 	err        error       // from the last attempt
 	failures   int
-	reported   proto.Message // the last status that was queued
+	reported   *weirv1.HeldStatus // the last status that was queued
 }
 
 // loadResult is the result of loading a version.
@@ -96,25 +92,11 @@ func (r *reconciler) run(ctx context.Context, orders <-chan *weirv1.TaskOrder) e
 				r.process.cache.refusesUserCode.Store(order.Spec.GetDoors().GetRefuseUserCode())
 				r.process.rules.Store(auth.New(order.Spec.GetDoors()))
 				r.process.cache.peers.SetSecrets(order.Spec.GetDoors().GetSecrets())
-			case *weirv1.TaskOrder_Deployment:
-				r.isLegacy = true
-				r.applyLegacy(order.Deployment)
 			case *weirv1.TaskOrder_Held:
-				r.isLegacy = false
 				r.applyHeld(order.Held)
 			}
 		}
 	}
-}
-
-// applyLegacy applies the single deployment that coordinators of the first release assign.
-func (r *reconciler) applyLegacy(d *weirv1.Deployment) {
-	for deployment := range r.desired {
-		if deployment != d.GetName() {
-			r.setDesired(deployment, nil)
-		}
-	}
-	r.setDesired(d.GetName(), []*weirv1.ServedVersion{{Model: d.GetModel(), Version: d.GetVersion(), Prefix: d.GetPrefix(), Digest: d.GetDigest()}})
 }
 
 // applyHeld applies a full or incremental update of the desired versions.
@@ -235,7 +217,7 @@ func (r *reconciler) finishLoad(ctx context.Context, got loadResult) {
 		err := wrapLoading(w.version, w.err)
 		delay := loadBackoff.Delay(w.failures)
 		r.process.index.setNotReadyReason(err.Error())
-		if memErr, ok := errors.AsType[*memoryError](w.err); ok && !r.isLegacy && delay <= resizeBackoff {
+		if memErr, ok := errors.AsType[*memoryError](w.err); ok && delay <= resizeBackoff {
 			logger.Info("asking for more memory to load the model", "needed_mib", ceilMiB(memErr.bytes))
 		} else if errors.Is(w.err, errUserCode) && delay <= resizeBackoff {
 			logger.Info("asking for separate processes, because the model runs its own code")

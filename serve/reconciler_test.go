@@ -32,9 +32,11 @@ func TestFailedLoadIsRetried(t *testing.T) {
 		defer wg.Wait()
 		defer cancel()
 
-		desired := &weirv1.Deployment{Name: "shapes", Model: "shapes", Version: 4, Prefix: "models/shapes/4"}
-		orders <- &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Deployment{Deployment: desired}}
-		if status := <-statuses; status.Version != 0 || !strings.Contains(status.Error, "not found") {
+		desired := &weirv1.ServedVersion{Model: "shapes", Version: 4, Prefix: "models/shapes/4"}
+		orders <- &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Held{Held: &weirv1.HeldModels{
+			Models: []*weirv1.HeldModel{{Deployment: "shapes", Versions: []*weirv1.ServedVersion{desired}}},
+		}}}
+		if status := (<-statuses).Models[0]; !strings.Contains(status.Error, "not found") {
 			t.Fatalf("status without files: %v", status)
 		}
 		// The same failure is not reported again.
@@ -45,7 +47,7 @@ func TestFailedLoadIsRetried(t *testing.T) {
 		}
 		writeModel(t, store, desired.Prefix)
 		start := time.Now()
-		if status := <-statuses; status.Version != 4 || status.Error != "" {
+		if status := (<-statuses).Models[0]; status.Version != 4 || status.Error != "" {
 			t.Errorf("status with files: %v", status)
 		}
 		if waited := time.Since(start); waited > loadBackoff.Max {

@@ -27,7 +27,7 @@ func TestFirstReleaseModelResponsesAreUnchanged(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if status := r.assign("trips", 1, "models/trips/1"); status.GetVersion() != 1 {
+	if status := r.assign("trips", 1, "models/trips/1"); status.GetError() != "" {
 		t.Fatalf("not loaded: %v", status)
 	}
 	content, err := os.ReadFile("testdata/released/answers.jsonl")

@@ -22,9 +22,6 @@ func (p *Process) notifyRuntimeExit(prefix, cause string) {
 
 // reportRuntimeExit queues a report for each deployment that serves the version, or one without a deployment.
 func (r *reconciler) reportRuntimeExit(exit runtimeExit) {
-	if r.isLegacy {
-		return
-	}
 	var reports []*weirv1.RuntimeExit
 	for deployment, desired := range r.desired {
 		for _, w := range desired {

@@ -91,12 +91,12 @@ func start(t *testing.T, cfg serve.Config) *replica {
 }
 
 // deploy stores and deploys a model that predicts the class "v<version>". It returns the reported status.
-func (r *replica) deploy(version uint64) *weirv1.ServingStatus {
+func (r *replica) deploy(version uint64) *weirv1.HeldStatus {
 	r.t.Helper()
 	return r.deployBundle(version, newBundle(r.t, fmt.Sprintf("v%d", version)))
 }
 
-func (r *replica) deployBundle(version uint64, b model.Bundle) *weirv1.ServingStatus {
+func (r *replica) deployBundle(version uint64, b model.Bundle) *weirv1.HeldStatus {
 	r.t.Helper()
 	prefix := fmt.Sprintf("models/shapes/%d", version)
 	description, weights, err := b.Marshal()
@@ -111,18 +111,18 @@ func (r *replica) deployBundle(version uint64, b model.Bundle) *weirv1.ServingSt
 	return r.order(version, prefix)
 }
 
-func (r *replica) order(version uint64, prefix string) *weirv1.ServingStatus {
+func (r *replica) order(version uint64, prefix string) *weirv1.HeldStatus {
 	r.t.Helper()
 	return r.assign("shapes", version, prefix)
 }
 
-func (r *replica) assign(name string, version uint64, prefix string) *weirv1.ServingStatus {
+func (r *replica) assign(name string, version uint64, prefix string) *weirv1.HeldStatus {
 	r.t.Helper()
-	desired := &weirv1.Deployment{Name: "shapes", Model: name, Version: version, Prefix: prefix}
-	r.session.orders <- &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Deployment{Deployment: desired}}
+	held := &weirv1.HeldModel{Deployment: "shapes", Versions: []*weirv1.ServedVersion{{Model: name, Version: version, Prefix: prefix}}}
+	r.session.orders <- &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Held{Held: &weirv1.HeldModels{Models: []*weirv1.HeldModel{held}}}}
 	select {
 	case status := <-r.session.statuses:
-		return status
+		return status.GetModels()[0]
 	case <-time.After(testTimeout):
 		r.t.Fatalf("no status for version %d", version)
 		return nil
@@ -303,7 +303,7 @@ func TestEveryAssignmentGetsAStatus(t *testing.T) {
 
 func TestFailedLoadKeepsCurrentVersion(t *testing.T) {
 	r := start(t, serve.Config{})
-	if status := r.order(1, "models/shapes/absent"); status.Version != 0 || !strings.Contains(status.Error, "models/shapes/absent/model.json") {
+	if status := r.order(1, "models/shapes/absent"); !strings.Contains(status.Error, "models/shapes/absent/model.json") {
 		t.Errorf("status of a model without files: %v", status)
 	}
 	if a, code, err := r.infer(strings.NewReader(oneRecord)); err != nil || code != http.StatusServiceUnavailable || !strings.Contains(a.Error, "absent") {
@@ -323,7 +323,7 @@ func TestFailedLoadKeepsCurrentVersion(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if status := r.order(3, prefix); status.Version != 2 || !strings.Contains(status.Error, "digest") {
+	if status := r.order(3, prefix); !strings.Contains(status.Error, "digest") {
 		t.Errorf("status after a damaged model: %v", status)
 	}
 	if a, code, err := r.infer(strings.NewReader(oneRecord)); err != nil || code != http.StatusOK || a.Version != "2" {

@@ -16,10 +16,9 @@ import (
 type statusQueue struct {
 	ready chan struct{} // signaled when updates are pending
 
-	mu     sync.Mutex // guards the fields below
-	legacy *weirv1.ServingStatus
-	held   map[statusKey]*weirv1.HeldStatus
-	exits  []*weirv1.RuntimeExit
+	mu    sync.Mutex // guards the fields below
+	held  map[statusKey]*weirv1.HeldStatus
+	exits []*weirv1.RuntimeExit
 }
 
 type statusKey struct {
@@ -36,41 +35,18 @@ func newStatusQueue() *statusQueue {
 
 // reportStatus queues the status of a desired version, unless it is unchanged since the last report.
 func (r *reconciler) reportStatus(w *desiredVersion) {
-	var status proto.Message
-	if r.isLegacy {
-		status = r.legacyStatus(w)
-	} else {
-		status = r.status(w)
-	}
+	status := r.status(w)
 	if proto.Equal(status, w.reported) {
 		return
 	}
 	w.reported = status
 	r.statuses.mu.Lock()
-	switch status := status.(type) {
-	case *weirv1.ServingStatus:
-		r.statuses.legacy = status
-	case *weirv1.HeldStatus:
-		r.statuses.held[statusKey{w.deployment, keyOf(w.version)}] = status
-	}
+	r.statuses.held[statusKey{w.deployment, keyOf(w.version)}] = status
 	r.statuses.mu.Unlock()
 	r.statuses.wake()
 }
 
 func (q *statusQueue) wake() { wait.Notify(q.ready) }
-
-// legacyStatus returns the status in the form for one model per process: the version being served, and the error if the
-// desired version failed to load.
-func (r *reconciler) legacyStatus(w *desiredVersion) *weirv1.ServingStatus {
-	status := new(weirv1.ServingStatus)
-	if v, _, err := r.process.index.find(w.deployment, ""); err == nil {
-		status.Version, status.Digest = v.GetVersion(), r.process.digestOf(v)
-	}
-	if w.err != nil {
-		status.Error = wrapLoading(w.version, w.err).Error()
-	}
-	return status
-}
 
 func (r *reconciler) status(w *desiredVersion) *weirv1.HeldStatus {
 	status := &weirv1.HeldStatus{
@@ -102,10 +78,7 @@ func (q *statusQueue) run(ctx context.Context, session Session) {
 		case <-q.ready:
 		}
 		q.mu.Lock()
-		status := q.legacy
-		if status == nil {
-			status = new(weirv1.ServingStatus)
-		}
+		status := new(weirv1.ServingStatus)
 		for key, held := range q.held {
 			if len(status.Models) == maxStatusesPerReport {
 				q.wake()
@@ -118,7 +91,6 @@ func (q *statusQueue) run(ctx context.Context, session Session) {
 		if len(status.RuntimeExits) > 0 && len(status.Models) == 0 { // See ServingStatus.runtime_exits.
 			status.Models = []*weirv1.HeldStatus{{}}
 		}
-		q.legacy = nil
 		q.mu.Unlock()
 		// Deliver fails only if ctx is done.
 		_ = session.Deliver(ctx, &weirv1.TaskReport{Report: &weirv1.TaskReport_Serving{Serving: status}})

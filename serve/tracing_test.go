@@ -42,7 +42,7 @@ func startTraced(t *testing.T, tracer *tracing.Tracer) (*replica, string) {
 	r, dir := start(t, serve.Config{Tracer: tracer}), t.TempDir()
 	r.deploy(1)
 	routes, err := proto.Marshal(&weirv1.Routes{
-		Index: 1, Pools: []*weirv1.Pool{{Name: route.Shared, Processes: []*weirv1.ServingProcess{{TaskId: "p", Address: r.address, Frames: true}}}},
+		Index: 1, Pools: []*weirv1.Pool{{Name: route.Shared, Processes: []*weirv1.ServingProcess{{TaskId: "p", Address: r.address}}}},
 		Routes: []*weirv1.Route{{Name: "shapes", Pool: route.Shared, Replicas: 1, Version: &weirv1.ServedVersion{Model: "shapes", Version: 1, Prefix: "models/shapes/1"}}},
 	})
 	check(err)

@@ -127,15 +127,12 @@ func (f *fleet) update(routes *weirv1.Routes) map[*weirv1.ServingProcess]*proces
 }
 
 func (f *fleet) newBackend(p *weirv1.ServingProcess) backend {
-	if p.GetFrames() {
-		return mux.NewClient(mux.ClientConfig{Address: p.GetAddress(), Certificate: p.GetCertificate(), Dial: f.dial, Secret: func() string {
-			if secrets := auth.ProcessSecrets(f.policy.Load(), p.GetTaskId()); len(secrets) > 0 {
-				return secrets[0]
-			}
-			return ""
-		}})
-	}
-	return newLegacyBackend(p.GetAddress())
+	return mux.NewClient(mux.ClientConfig{Address: p.GetAddress(), Certificate: p.GetCertificate(), Dial: f.dial, Secret: func() string {
+		if secrets := auth.ProcessSecrets(f.policy.Load(), p.GetTaskId()); len(secrets) > 0 {
+			return secrets[0]
+		}
+		return ""
+	}})
 }
 
 // retireTime is how long the connection to a removed process stays open. It may have requests in flight, or have just

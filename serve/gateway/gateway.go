@@ -231,9 +231,6 @@ func (g *Gateway) route(ctx context.Context, r *mux.Request) *mux.Answer {
 			g.mirror(d, rollout, r, a, time.Since(began))
 		}
 	}
-	if d.isLegacy {
-		r.Version = nil // A legacy process reports its chosen version only in the body.
-	}
 	return a
 }
 

@@ -103,7 +103,7 @@ func (c *cluster) process(body handler) (kill func()) {
 	c.t.Cleanup(kill)
 	pool := c.routes.Pools[0]
 	pool.Processes = append(pool.Processes, &weirv1.ServingProcess{
-		TaskId: fmt.Sprintf("pool/shared/1/serve/%d/1", len(pool.Processes)), Node: fmt.Sprint("n", len(pool.Processes)), Address: listener.Addr().String(), Frames: true,
+		TaskId: fmt.Sprintf("pool/shared/1/serve/%d/1", len(pool.Processes)), Node: fmt.Sprint("n", len(pool.Processes)), Address: listener.Addr().String(),
 	})
 	return kill
 }

@@ -153,8 +153,6 @@ type destination struct {
 	// processes are the pool's processes in rendezvous order. The first numHolders of them have the model loaded.
 	processes  []*process
 	numHolders int
-	// isLegacy is set if a process is of the first release and so chooses the version itself.
-	isLegacy bool
 	// sharesName is set for a model that has the name of another team's deployment. Processes key their statistics by
 	// name, so the statistics must not be shown for this model.
 	sharesName bool
@@ -200,7 +198,6 @@ func (t *table) newDestination(target route.Target) *destination {
 	d := &destination{Target: target}
 	for _, p := range route.Order(target.Name, target.Pool) {
 		d.processes = append(d.processes, t.pools[p])
-		d.isLegacy = d.isLegacy || !p.GetFrames()
 	}
 	d.numHolders = min(max(int(target.Route.GetReplicas()), 1), len(d.processes))
 	return d

@@ -69,7 +69,7 @@ func withFullProcess(t *testing.T, test func(t *testing.T, f *shedFixture)) {
 		f := &shedFixture{Gateway: g, slots: make(chan struct{}, 2), finish: make(chan struct{}), route: &weirv1.Route{
 			Name: "digits", Team: "vision", Version: &weirv1.ServedVersion{Model: "digits", Version: 1}, Pool: route.Shared, Replicas: 1,
 		}}
-		spec := &weirv1.ServingProcess{TaskId: "1", Frames: true}
+		spec := &weirv1.ServingProcess{TaskId: "1"}
 		g.routes.current.Store(&table{
 			routes: &weirv1.Routes{Routes: []*weirv1.Route{f.route}, Pools: []*weirv1.Pool{{Name: route.Shared, Processes: []*weirv1.ServingProcess{spec}}}},
 			pools:  map[*weirv1.ServingProcess]*process{spec: {backend: backendFunc(f.answer)}},

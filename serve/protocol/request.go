@@ -35,7 +35,7 @@ type Request struct {
 	// Key is the client's optional routing key, such as a user id. See package traffic.
 	Key string
 	// RequestID identifies the request in responses, logs and spans. It is unrelated to the id in the body, to which
-	// feedback refers. It is empty if a gateway of an earlier release forwarded the request.
+	// feedback refers.
 	RequestID string
 	Trace     TraceContext
 	Header    Header

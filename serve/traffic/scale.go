@@ -81,7 +81,7 @@ func (s *Scaler) Decide(r Range, replicas uint32, d Demand, now time.Time) (desi
 	if s.startedAt.IsZero() {
 		s.startedAt, s.holdChangedAt, s.holdTime = now, now, minHold
 	}
-	if d.Busy == 0 { // Processes of the first release do not report this. They compute one request at a time.
+	if d.Busy == 0 { // No computation ended in the period. Assume that each process computes one request at a time.
 		d.Busy = min(d.Working, float64(replicas))
 	}
 	s.updateEstimates(replicas, d, now)

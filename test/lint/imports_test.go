@@ -32,7 +32,7 @@ var areas = []area{
 	{"checkpoint", "checkpoint internal/checkpoint/loopfiles", "platform model"},
 	{"training", "training internal/transport/relay", "platform model"},
 	{"slurm", "slurm internal/slurm", ""},
-	{"inference", "internal/serve serve/internal serve/door serve/protocol serve/traffic", "platform model"},
+	{"inference", "internal/serve serve/internal serve/protocol serve/traffic", "platform model"},
 	{"workflow", "workflow internal/training/fork internal/training/settings", "model data training slurm inference"},
 	{"runtime", "internal/runtime internal/checkpoint internal/training", "platform model data checkpoint training inference workflow"},
 	{"state", "internal/state internal/run/explain coordinator/schedule coordinator/runs", "platform model training slurm inference workflow"},

@@ -115,11 +115,11 @@ func deploy(t *testing.T, r recording[recordedModel]) string {
 	go func() { done <- serve.Run(t.Context(), config, s) }()
 	t.Cleanup(func() { check(t, <-done) })
 
-	desired := &weirv1.Deployment{Name: r.index.Name, Model: r.index.Name, Version: 1, Prefix: r.index.Prefix}
-	s.orders <- &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Deployment{Deployment: desired}}
+	held := &weirv1.HeldModel{Deployment: r.index.Name, Versions: []*weirv1.ServedVersion{{Model: r.index.Name, Version: 1, Prefix: r.index.Prefix}}}
+	s.orders <- &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Held{Held: &weirv1.HeldModels{Models: []*weirv1.HeldModel{held}}}}
 	select {
 	case status := <-s.statuses:
-		if status.GetVersion() != desired.Version {
+		if len(status.GetModels()) != 1 || status.Models[0].GetError() != "" {
 			t.Fatalf("the model is not loaded: %v", status)
 		}
 	case <-time.After(hang.Timeout):

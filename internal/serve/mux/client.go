@@ -120,7 +120,7 @@ func (c *Client) getConn(ctx context.Context) (*clientConn, error) {
 // open dials and then runs the connection until it closes. Canceling a waiting request does not cancel the dial.
 func (c *Client) open(o *pendingDial) {
 	ctx, cancel := context.WithTimeout(context.Background(), dialTimeout)
-	conn, r, readsMetadata, err := c.upgrade(ctx)
+	conn, r, err := c.upgrade(ctx)
 	cancel()
 	c.mu.Lock()
 	c.dialing = nil
@@ -130,7 +130,7 @@ func (c *Client) open(o *pendingDial) {
 	if err != nil {
 		o.err = fmt.Errorf("%w: %w", ErrBroken, err)
 	} else {
-		o.conn = &clientConn{out: newFrameWriter(conn, requestTemplate.encode), readsMetadata: readsMetadata, calls: make(map[uint32]*call)}
+		o.conn = &clientConn{out: newFrameWriter(conn, requestTemplate.encode), calls: make(map[uint32]*call)}
 		c.conn = o.conn
 	}
 	c.mu.Unlock()
@@ -141,10 +141,10 @@ func (c *Client) open(o *pendingDial) {
 }
 
 // upgrade dials the process and performs the HTTP upgrade handshake.
-func (c *Client) upgrade(ctx context.Context) (_ net.Conn, _ *bufio.Reader, readsMetadata bool, _ error) {
+func (c *Client) upgrade(ctx context.Context) (net.Conn, *bufio.Reader, error) {
 	conn, err := c.cfg.Dial(ctx, c.cfg.Address)
 	if err != nil {
-		return nil, nil, false, err
+		return nil, nil, err
 	}
 	if _, isLocal := conn.(*net.UnixConn); !isLocal && len(c.cfg.Certificate) > 0 {
 		conn = tls.Client(conn, pki.PinnedClient(c.cfg.Certificate))
@@ -162,22 +162,19 @@ func (c *Client) upgrade(ctx context.Context) (_ net.Conn, _ *bufio.Reader, read
 		if response, err = http.ReadResponse(r, nil); err == nil && response.StatusCode != http.StatusSwitchingProtocols {
 			err = fmt.Errorf("%s is not a serving process that supports the frame protocol: %s", c.cfg.Address, response.Status)
 		}
-		readsMetadata = err == nil && response.Header.Get(metadataHeader) != ""
 	}
 	if !stopTimeout() {
 		err = errors.Join(err, ctx.Err())
 	}
 	if err != nil {
-		return nil, nil, false, errors.Join(err, conn.Close())
+		return nil, nil, errors.Join(err, conn.Close())
 	}
-	return conn, r, readsMetadata, nil
+	return conn, r, nil
 }
 
 // clientConn is one connection to the process.
 type clientConn struct {
 	out *frameWriter[requestTemplate]
-	// readsMetadata is false for a process of an earlier release.
-	readsMetadata bool
 	// closing is set when the process accepts no new requests or the connection has failed.
 	closing    atomic.Bool
 	framesRead atomic.Uint64 // number of frames received
@@ -194,12 +191,8 @@ type call struct {
 var callPool = sync.Pool{New: func() any { return &call{response: make(chan *Answer, 1)} }}
 
 func (c *clientConn) roundTrip(ctx context.Context, r *Request) (*Answer, error) {
-	h := header{jsonBytes: int32(r.Header.JSONBytes), a: uint32(len(r.Prediction))}
-	var m metadata
-	if c.readsMetadata {
-		m = metadataOf(r)
-		h.b = uint32(m.lengths())
-	}
+	m := metadataOf(r)
+	h := header{jsonBytes: int32(r.Header.JSONBytes), a: uint32(len(r.Prediction)), b: uint32(m.lengths())}
 	if deadline, ok := ctx.Deadline(); ok {
 		h.time = max(micros(time.Until(deadline)), 1)
 	}

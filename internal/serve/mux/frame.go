@@ -12,8 +12,7 @@ import (
 const (
 	upgradePath = "/weir/link"
 	upgradeTo   = "weir-link/1"
-	// metadataHeader is in the upgrade response of a process that reads request metadata. Processes of earlier releases
-	// would mistake metadata for the start of the body, so it is not sent to them.
+	// metadataHeader is in the upgrade response. Without it, a gateway of release 1.3.0 sends no request metadata.
 	metadataHeader = "Weir-Link-Metadata"
 )
 

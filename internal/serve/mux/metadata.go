@@ -9,8 +9,7 @@ type metadata struct {
 	trace     protocol.TraceContext
 }
 
-// metadataLengths packs the lengths of a request's metadata into a field of the frame header. Gateways of earlier
-// releases send 0.
+// metadataLengths packs the lengths of a request's metadata into a field of the frame header.
 //
 //	bits    length of
 //	0..7    request id

@@ -104,8 +104,8 @@ func (s *servingCluster) start(ctx context.Context, o Options, modelsKind string
 	content, err := proto.Marshal(&weirv1.Routes{
 		Index: 1,
 		Pools: []*weirv1.Pool{
-			{Name: route.DedicatedPool("empty"), Processes: []*weirv1.ServingProcess{{TaskId: "empty/1", Address: s.empty, Frames: true}}},
-			{Name: route.Shared, Processes: []*weirv1.ServingProcess{{TaskId: "models/1", Address: s.models, Frames: true}}},
+			{Name: route.DedicatedPool("empty"), Processes: []*weirv1.ServingProcess{{TaskId: "empty/1", Address: s.empty}}},
+			{Name: route.Shared, Processes: []*weirv1.ServingProcess{{TaskId: "models/1", Address: s.models}}},
 		},
 		Routes: []*weirv1.Route{
 			{Name: "empty", Version: emptyVersion, Pool: route.DedicatedPool("empty"), Replicas: 1}, {Name: "fashion", Version: version, Pool: route.Shared, Replicas: 1},

@@ -72,9 +72,8 @@ func serveFashion(ctx context.Context, listener net.Listener, dir string, slots 
 		return err
 	}
 	orders := make(chan *weirv1.TaskOrder, 1)
-	orders <- &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Deployment{Deployment: &weirv1.Deployment{
-		Name: "fashion", Model: "fashion", Version: 1, Prefix: "models/fashion/1",
-	}}}
+	held := &weirv1.HeldModel{Deployment: "fashion", Versions: []*weirv1.ServedVersion{{Model: "fashion", Version: 1, Prefix: "models/fashion/1"}}}
+	orders <- &weirv1.TaskOrder{Order: &weirv1.TaskOrder_Held{Held: &weirv1.HeldModels{Models: []*weirv1.HeldModel{held}}}}
 	return serve.Run(ctx, serve.Config{Listener: listener, Store: store, Places: slots, Logger: slog.New(slog.DiscardHandler)}, staticSession{orders})
 }
 
