@@ -99,7 +99,7 @@ func (a *Agent) watchHealth() (stop func()) {
 			}
 			fault := a.health.Check()
 			if fault != nil {
-				a.reportHealth() // A leader ignores the report until the cluster has reached log format 6.
+				a.reportHealth()
 			}
 			if fault == nil || fault.Probe != diskProbe || !fault.Full {
 				notFull = time.Now()

@@ -82,28 +82,22 @@ func (p *portTable) save() error {
 	return atomicfile.Replace(filepath.Join(p.dir, portsFile), content)
 }
 
-// servePort returns the port for a serving process.
-//
-// Agents of the first release gave out ports from the bottom of the range and kept no record, and clients call those
-// ports directly. The leader reports such a legacy port with the replica that had it, but other processes may start
-// before that replica. So where a gateway is the address for clients, new ports come from the top of the range.
+// servePort returns the port for a serving process. A gateway takes the bottom of the range, so beside one, new ports come
+// from the top.
 func (r *runner) servePort(spec *weirv1.TaskSpec) (int, error) {
 	hasGateway := r.ports.portRange != r.cfg.ServePorts
-	return r.ports.acquire(taskspec.Slot(spec.GetTaskId()), int(spec.GetLegacyPort()), hasGateway)
+	return r.ports.acquire(taskspec.Slot(spec.GetTaskId()), hasGateway)
 }
 
-// acquire returns a free port for a slot. In order of preference, that is its legacy port, its previous port, the first
-// port that was never used, or the least recently assigned one. If all are in use it returns 0, which lets the OS
-// choose. An error means that the assignment was not saved; the port is still valid.
-func (p *portTable) acquire(slot string, legacy int, fromTop bool) (int, error) {
+// acquire returns a free port for a slot. In order of preference, that is its previous port, the first port that was never
+// used, or the least recently assigned one. If all are in use it returns 0, which lets the OS choose. An error means that
+// the assignment was not saved; the port is still valid.
+func (p *portTable) acquire(slot string, fromTop bool) (int, error) {
 	if p.portRange == (PortRange{}) {
 		return 0, nil
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if legacy >= p.portRange.First && legacy <= p.portRange.Last && p.isFree(legacy) {
-		return p.assign(legacy, slot)
-	}
 	best := 0
 	for i := range p.portRange.Last - p.portRange.First + 1 {
 		port := p.portRange.First + i

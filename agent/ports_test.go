@@ -5,8 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
-
-	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 )
 
 func TestReplicaKeepsItsPort(t *testing.T) {
@@ -38,47 +36,14 @@ func TestReplicaKeepsItsPort(t *testing.T) {
 		if step.setup != nil {
 			step.setup()
 		}
-		if got, err := p.acquire(step.slot, 0, false); got != step.want || err != nil {
+		if got, err := p.acquire(step.slot, false); got != step.want || err != nil {
 			t.Errorf("%s: port %d, want %d: %v", step.name, got, step.want, err)
 		}
 	}
 	if p, err := newPortTable(PortRange{}, "", nil); err != nil {
 		t.Error(err)
-	} else if port, err := p.acquire("a", 0, false); port != 0 || err != nil {
+	} else if port, err := p.acquire("a", false); port != 0 || err != nil {
 		t.Errorf("port without a range = %d, want 0: %v", port, err)
-	}
-}
-
-// After an upgrade from the first release, replicas start in any order, mixed with new processes.
-func TestReplicaGetsItsLegacyPort(t *testing.T) {
-	dir := t.TempDir()
-	start := func() *runner {
-		p, err := newPortTable(PortRange{First: 8001, Last: 8099}, dir, func(int) bool { return true })
-		if err != nil {
-			t.Fatal(err)
-		}
-		return &runner{cfg: Config{ServePorts: PortRange{First: 8000, Last: 8099}}, ports: p}
-	}
-	r := start()
-	for _, step := range []struct {
-		task    string
-		legacy  uint32
-		restart bool
-		want    int
-	}{
-		{task: "pool/shared/1/serve/0/1", want: 8099},
-		{task: "deployment/one/1/serve/0/2", legacy: 8000, want: 8098}, // The gateway has that port, and serves all models.
-		{task: "deployment/three/1/serve/0/2", legacy: 8002, want: 8002},
-		{task: "deployment/two/1/serve/0/2", want: 8097},
-		{task: "deployment/two/1/serve/0/3", legacy: 8001, want: 8001},
-		{task: "deployment/two/1/serve/0/4", restart: true, want: 8001},
-	} {
-		if step.restart {
-			r = start()
-		}
-		if got, err := r.servePort(&weirv1.TaskSpec{TaskId: step.task, LegacyPort: step.legacy}); got != step.want || err != nil {
-			t.Errorf("%s: port %d, want %d: %v", step.task, got, step.want, err)
-		}
 	}
 }
 
@@ -92,7 +57,7 @@ func TestCorruptPortsFileIsReplaced(t *testing.T) {
 	if err == nil {
 		t.Error("no error for a corrupt file")
 	}
-	if port, err := p.acquire("a", 0, false); port != 8000 || err != nil {
+	if port, err := p.acquire("a", false); port != 8000 || err != nil {
 		t.Errorf("port %d, %v", port, err)
 	}
 	if _, err := newPortTable(PortRange{First: 8000, Last: 8002}, dir, isFree); err != nil {

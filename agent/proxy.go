@@ -56,7 +56,7 @@ func NewProxy(ctx context.Context, order Order, store blob.Store, settings Proxy
 		confined.Lookup = func(ctx context.Context, key string) (*weirv1.TaskScope, error) { return getScope(ctx, spec, key) }
 	case role == weirv1.Role_ROLE_COMMAND:
 		if spec.Scope == nil {
-			return nil, errors.New("the leader sent no scope for the task; upgrade the coordinators")
+			return nil, errors.New("the leader sent no scope for the task")
 		}
 		spec.Scope.Writable = []string{taskspec.CheckpointsPrefix(id), series.Prefix(taskspec.RunID(id))}
 		if saved := spec.GetSaved(); len(saved) > 0 { // The checkpoint of a fork may belong to its parent.

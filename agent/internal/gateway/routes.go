@@ -161,8 +161,8 @@ func (r *Routes) Confirm(ctx context.Context, reload func(context.Context) (uint
 		retry := backoff.Exponential{Initial: confirmInterval, Max: loadInterval}
 		for attempt := 1; ctx.Err() == nil; attempt++ {
 			index, err := reload(ctx)
-			// A gateway that is not running reads the table when it starts, and a gateway of an earlier release polls the file. A
-			// gateway that times out may be frozen, and could resume with its old table.
+			// A gateway that is not running reads the table when it starts. A gateway that times out may be frozen, and could resume
+			// with its old table.
 			if err != nil && !os.IsTimeout(err) && time.Since(start) >= confirmGrace {
 				index = target
 			}

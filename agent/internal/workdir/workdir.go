@@ -93,7 +93,7 @@ func (m *Manager) Prepare(ctx context.Context, spec *weirv1.TaskSpec, w *Dir) (*
 	}
 	w.outputs = outputsFile{file: filepath.Join(w.Path, "outputs.json"), limit: outputsLimit(spec)}
 	if !spec.GetPacks() {
-		return spec, nil // from a client or coordinator of the first release
+		return spec, nil // The run was stored without packs.
 	}
 	spec = proto.CloneOf(spec)
 	store := scope.ForTask(m.Store, spec)

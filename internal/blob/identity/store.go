@@ -45,8 +45,7 @@ type Config struct {
 
 // Owner is the cluster whose identity a Store requires. Its functions are called concurrently.
 type Owner struct {
-	// ID returns the cluster's ID. If it is empty, any store is accepted: the cluster is being founded, or this process
-	// takes its orders from a release that sends no ID.
+	// ID returns the cluster's ID. If it is empty, any store is accepted: the cluster is being founded.
 	ID func() string
 	// Adopt, if set, decides whether a store without the marker may be used, and may mark it. If it returns an empty
 	// objection, one call proceeds.
