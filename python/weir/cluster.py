@@ -19,7 +19,6 @@ from urllib.parse import quote, urlencode
 from weir import frames, kinds
 from weir._client import context, proposal, serving, submission
 from weir._client.transport import Body, ServerPool
-from weir._shared import aliases
 from weir._task.call import model_file
 from weir._workflow import source
 from weir._workflow.spec import Spec, Workflow
@@ -93,7 +92,6 @@ class Cluster:
         note: str = "",
         fresh: bool = False,
         from_run: str | int | Run | None = None,
-        like: str | int | Run = "",
         logical_time: str | dt.date | None = None,
         **more: Any,
     ) -> Run:
@@ -108,7 +106,6 @@ class Cluster:
             fresh: Whether to bypass the step cache and run every step.
             from_run: An earlier run that supplies omitted values and the outputs of unchanged steps. If the workflow
                 has an input named `from_run`, this argument sets that input instead.
-            like: An alias of `from_run`.
             logical_time: The time that the run is for, as in `weir submit --time`. If the workflow has an input of this
                 name, this argument sets that input instead.
             **more: More workflow inputs, such as `data="clicks.csv"`.
@@ -129,10 +126,10 @@ class Cluster:
             more["from_run"], from_run = from_run, None
         if logical_time is not None and re.search(r"""\blogical_time["']?\s*:""", spec.text):
             more["logical_time"], logical_time = logical_time, None
-        like = aliases.either("from_run", from_run, "like", like or None) or ""
+        like = from_run.id if isinstance(from_run, Run) else str(from_run or "")
         request = submission.prepare(self, spec, {**(inputs or {}), **more}, settings)
         fresh = fresh or request.get("fresh", False)
-        request |= {"tags": dict(tags or {}), "note": note, "fresh": fresh, "like": like.id if isinstance(like, Run) else str(like)}
+        request |= {"tags": dict(tags or {}), "note": note, "fresh": fresh, "like": like}
         if logical_time:
             request["time"] = format_time(logical_time)
         return Run(self, self.call("POST", "/runs", request)["run"])
@@ -179,7 +176,6 @@ class Cluster:
         epochs: int | None = None,
         batch: int | None = None,
         learning_rate: float | None = None,
-        rate: float | None = None,
         optimizer: str | Mapping[str, Any] | None = None,
         trees: Mapping[str, Any] | None = None,
         workers: int | str | None = None,
@@ -214,8 +210,7 @@ class Cluster:
             epochs: The number of passes over the training set.
             batch: The batch size per replica.
             learning_rate: The optimizer's learning rate. If the module's constructor accepts `learning_rate`, the value
-                is passed to the constructor instead; use `rate` for the optimizer in that case.
-            rate: An alias of `learning_rate` that always applies to the optimizer.
+                is passed to the constructor instead; use `settings={"train.optimizer.learning_rate": …}` in that case.
             optimizer: An optimizer name, or a dictionary of optimizer settings.
             trees: Train gradient-boosted trees with these settings, such as `{"leaves": 31}`, or `{}` for the defaults.
                 With a module, the value is an argument for its constructor.
@@ -243,10 +238,8 @@ class Cluster:
         """
         if learning_rate is not None and proposal.accepts(model, "learning_rate"):
             arguments["learning_rate"], learning_rate = learning_rate, None
-        rate = aliases.either("learning_rate", learning_rate, "rate", rate)
-        optimizer = aliases.resolve(optimizer, aliases.OPTIMIZER)
-        options: dict[str, Any] = {"epochs": epochs, "batch": batch, "rate": rate, "optimizer": optimizer, "workers": workers}
-        options |= {"validation": validation, "categories": categories, "python": python}
+        options: dict[str, Any] = {"epochs": epochs, "batch": batch, "learning_rate": learning_rate, "optimizer": optimizer}
+        options |= {"workers": workers, "validation": validation, "categories": categories, "python": python}
         for key, value in {"weight": weight, "group": group, "stratify": stratify}.items():
             (arguments if value is not None and proposal.accepts(model, key) else options)[key] = value
         if trees is not None and data is not None and model is not None:

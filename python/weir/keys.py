@@ -7,7 +7,6 @@ from typing import Any
 
 import numpy as np
 
-from weir._shared import aliases
 from weir._task.gang import Gang, Tensor, gang
 from weir._task.optimizers import NOT_PUSHED, REPLACE, Values, check
 
@@ -61,13 +60,12 @@ class KeyValue:
                 raise KeyError(f"key {name}: already initialized")
             self._initial[name] = _array(item).copy()
 
-    def set_optimizer(self, name: str, *, learning_rate: float | None = None, rate: float | None = None, **settings: Any) -> None:
+    def set_optimizer(self, name: str, *, learning_rate: float, **settings: Any) -> None:
         """Set the optimizer that the servers apply to the sum of the pushed values.
 
         Args:
             name: One of `sgd`, `momentum`, `adagrad`, `adam` and `ftrl`.
-            learning_rate: The learning rate. Required.
-            rate: An alias of `learning_rate`.
+            learning_rate: The learning rate.
             **settings: Other optimizer settings, named as in workflows.
 
         Raises:
@@ -75,10 +73,7 @@ class KeyValue:
         """
         if self._spans:
             raise RuntimeError("kv.set_optimizer: the training loop has already started; set the optimizer before the first step")
-        rate = aliases.either("learning_rate", learning_rate, "rate", rate)
-        if rate is None:
-            raise TypeError("kv.set_optimizer: missing argument learning_rate")
-        self._optimizer = check(name, rate, settings)
+        self._optimizer = check(name, learning_rate, settings)
 
     def steps(self, count: int) -> Iterator[int]:
         """Yield the numbers of the remaining steps, up to `count`. Within a step, push before pulling the new values."""

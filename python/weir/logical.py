@@ -66,7 +66,7 @@ def logical_time() -> LogicalTime:
     time = os.environ.get("WEIR_RUN_TIME")
     if not time and "WEIR_RUN_ID" in os.environ:
         raise RuntimeError(
-            "weir.logical_time: not available in a step that uses the step cache, or on nodes of an earlier release; "
+            "weir.logical_time: not available in a step that uses the step cache; "
             "call it in the workflow function and pass the value as an argument, or use ${run.time} in YAML"
         )
     if not time:

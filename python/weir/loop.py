@@ -13,7 +13,6 @@ from typing import Any
 import torch
 
 from weir import gpu
-from weir._shared import aliases
 from weir._task import messages
 from weir._task.gang import ONE_OPTIMIZER, ClusterGang, Gang, gang
 from weir._task.optimizers import COMMON, TORCH_SLOTS, Values, check
@@ -56,7 +55,6 @@ class DistributedOptimizer(torch.optim.Optimizer):
             optimizers instead, pass a module, or its `parameters()` or `named_parameters()`.
         optimizer: The name of one of Weir's optimizers, such as `"adam"`.
         learning_rate: The learning rate. Required with `optimizer`.
-        rate: An alias of `learning_rate`.
         **settings: Other settings of `optimizer`, named as in workflows, such as `schedule={"name": "cosine"}`.
 
     Raises:
@@ -70,32 +68,30 @@ class DistributedOptimizer(torch.optim.Optimizer):
         optimizer: str | None = None,
         *,
         learning_rate: float | None = None,
-        rate: float | None = None,
         **settings: Any,
     ) -> None:
-        rate = aliases.either("learning_rate", learning_rate, "rate", rate)
         self._gang: Gang = gang()
         self._module = parameters if isinstance(parameters, torch.nn.Module) else None
         self._wrapped = parameters if isinstance(parameters, torch.optim.Optimizer) else None
         self._kind = ""  # the class name of the wrapped optimizer
         self._frozen: list[torch.Tensor] = []  # parameters that are not stored on the servers
         if self._wrapped is not None:
-            if optimizer is not None or rate is not None or settings:
+            if optimizer is not None or learning_rate is not None or settings:
                 raise TypeError(
                     "DistributedOptimizer: a torch.optim optimizer already has its own learning rate and settings; omit the other arguments"
                 )
             self._kind = groups.kind_of(self._wrapped)
             self._parameters = self._wrapped_parameters()
-        elif optimizer is None or rate is None:
+        elif optimizer is None or learning_rate is None:
             raise TypeError(
                 'DistributedOptimizer: missing optimizer name or learning rate; use DistributedOptimizer(net, "adam", learning_rate=0.003)'
             )
         else:
-            self._spec = check(optimizer, rate, settings)
+            self._spec = check(optimizer, learning_rate, settings)
             named = groups.named(parameters)
             self._parameters = {name: parameter for name, parameter in named.items() if parameter.requires_grad}
             self._frozen = [parameter for parameter in named.values() if not parameter.requires_grad]
-            self._groups = [{"params": list(self._parameters.values()), "lr": float(rate)}]
+            self._groups = [{"params": list(self._parameters.values()), "lr": float(learning_rate)}]
         if not self._parameters:
             raise ValueError("DistributedOptimizer: no trainable parameters")
         # Optimizer.__init__ would copy the groups, which must remain shared with the wrapped optimizer.

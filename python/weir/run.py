@@ -202,7 +202,7 @@ class Run(Mapping[str, Any]):
             outline: Return only about 1,000 values of each metric, including its extremes. Use it for millions of steps.
         """
         points, after = Points(), 0
-        options: dict[str, Any] = {"outline": "true"} if outline else {}  # An older cluster rejects the parameter.
+        options: dict[str, Any] = {"outline": "true"} if outline else {}
         while True:
             response = self.cluster.call("GET", f"/runs/{self.id}/points", step=step, after=after, limit=10_000, **options)
             points += [{"step": point["step"], **point["values"]} for point in response["points"]]

@@ -113,8 +113,6 @@ class Workflow:
                 )
             return flow, _named(result)
 
-    draw = trace  # The name in release d5192cf2.
-
     def spec(self) -> spec.Spec:
         """Return the workflow's YAML together with its code."""
         flow, outputs = self.trace()

@@ -191,7 +191,7 @@ def test_pipeline_downloads_its_gradient_once_to_pinned_memory(monkeypatch):
 
 
 def begin_loop(device):
-    next(weir.DistributedOptimizer(Plain().to(device), "sgd", rate=0.1).steps(1))
+    next(weir.DistributedOptimizer(Plain().to(device), "sgd", learning_rate=0.1).steps(1))
 
 
 def test_loop_is_configured_without_weir_device():

@@ -12,7 +12,7 @@ from typing import Any
 from weir import frames
 from weir._client.binary import find_binary
 from weir._client.transport import API
-from weir.errors import Invalid, Unreachable
+from weir.errors import Unreachable
 
 NEUTRAL_SETTINGS = ("train.workers", "train.servers")  # settings of the train step that suit every model
 
@@ -49,11 +49,6 @@ def choose(cluster: API, table: Any, request: Mapping[str, Any], proposed: dict[
     if done.returncode:
         return skipped(done.stderr.strip().partition("\n")[0].removeprefix("weir: "))
     result = json.loads(done.stdout)
-    try:
-        response: dict[str, Any] = cluster.call("POST", "/workflows/propose", {**request, "trial": json.dumps(result["trial"])})
-    except Invalid as error:
-        if not str(error).startswith("there is no trial;"):  # Older coordinators reject the field.
-            raise
-        return skipped("the coordinator is too old")
+    response: dict[str, Any] = cluster.call("POST", "/workflows/propose", {**request, "trial": json.dumps(result["trial"])})
     print("\n".join(result["leaderboard"]), file=sys.stderr)
     return response

@@ -18,13 +18,12 @@ from weir._client.transport import API
 from weir._shared import directories
 from weir._workflow import source
 from weir._workflow.spec import Spec
-from weir.errors import Invalid
 
 # The workflow setting for each keyword argument of train.
 SETTINGS = {
     "epochs": "train.epochs",
     "batch": "train.batch",
-    "rate": "train.optimizer.rate",
+    "learning_rate": "train.optimizer.rate",
     "optimizer": "train.optimizer",
     "workers": "train.workers",
     "python": "train.python",
@@ -60,7 +59,7 @@ def plan(
         overrides["train.optimizer"] = {"name": optimizer}
     # Constructor arguments whose names collide with the arguments of train are passed in settings.
     arguments = {**overrides.pop(ARGUMENTS, {}), **arguments}
-    code = _code_of(model, arguments, [*options, "learning_rate", "label", "deploy", "name", "settings", "tags", "note", "fresh"])
+    code = _code_of(model, arguments, [*options, "label", "deploy", "name", "settings", "tags", "note", "fresh"])
     if code and arguments:
         overrides[ARGUMENTS] = arguments
     request: dict[str, Any] = {
@@ -132,18 +131,9 @@ def _propose(cluster: API, data: Any, request: dict[str, Any]) -> tuple[str, dic
         raise FileNotFoundError(f"{path}: no such file" + (f" (did you mean {path.with_name(matches[0])}?)" if matches else ""))
     else:
         raise TypeError(f"table: expected a path, a data frame or a dataset name, got {type(data).__name__}")
-    categorical = request.pop("categorical", [])
-    try:
-        response = cluster.call("POST", "/workflows/propose", request | ({"categorical": categorical} if categorical else {}))
-    except Invalid as error:
-        if not categorical or not str(error).startswith("there is no categorical;"):  # Older coordinators reject the field.
-            raise
-        response = cluster.call("POST", "/workflows/propose", request)
-        response["notes"].append(f"{', '.join(categorical)}: this coordinator ignores categorical types; upgrade it, or set 'categories'")
-    else:
-        if leaderboard.applies(request):
-            accepted = request | ({"categorical": categorical} if categorical else {})
-            response = leaderboard.choose(cluster, inputs.get("data"), accepted, response)
+    response = cluster.call("POST", "/workflows/propose", request)
+    if leaderboard.applies(request):
+        response = leaderboard.choose(cluster, inputs.get("data"), request, response)
     for note in response["notes"]:
         warnings.warn(note, stacklevel=5)
     return response["workflow"], inputs

@@ -17,7 +17,6 @@ from typing import Any
 
 from weir import requirements
 from weir._client.transport import API
-from weir._shared import aliases
 from weir.errors import Conflict, Invalid
 from weir.run import Run, fetch
 
@@ -101,7 +100,7 @@ def _await_change(cluster: API, change: int) -> None:
 
 def deploy(cluster: API, model: str | int | Run, name: str, settings: Mapping[str, Any]) -> str:
     """Deploy a model and wait until it serves requests."""
-    request = {key: aliases.resolve(value, aliases.CANARY) if key == "canary" else value for key, value in settings.items()}
+    request = dict(settings)
     if isinstance(model, str):
         request["model"] = model if "@" in model else f"{model}@latest"
     else:

@@ -24,13 +24,13 @@ def loop(net: nn.Module, opt: Any, during: Callable[[], Any] = lambda: None) -> 
 
 def unfreeze_without_group(net: nn.Module) -> None:
     net[0].requires_grad_(False)
-    loop(net, weir.DistributedOptimizer(net, "sgd", rate=0.1), net[0].requires_grad_)
+    loop(net, weir.DistributedOptimizer(net, "sgd", learning_rate=0.1), net[0].requires_grad_)
 
 
 def stale_gradient(net: nn.Module) -> None:
     net(torch.ones(2)).sum().backward()
     net[0].requires_grad_(False)
-    loop(net, weir.DistributedOptimizer(net, "sgd", rate=0.1))
+    loop(net, weir.DistributedOptimizer(net, "sgd", learning_rate=0.1))
 
 
 def load_after_training(net: nn.Module) -> None:
@@ -47,7 +47,7 @@ def large_frozen_group(net: nn.Module) -> None:
 
 def large_frozen_module(net: nn.Module) -> None:
     net.table = nn.Parameter(torch.zeros(1 << 18), requires_grad=False)
-    loop(net, weir.DistributedOptimizer(net, "sgd", rate=0.1))
+    loop(net, weir.DistributedOptimizer(net, "sgd", learning_rate=0.1))
     assert weir._task.gang.gang().values.size < 1 << 18
 
 
@@ -62,7 +62,7 @@ def enable_momentum(net: nn.Module) -> None:
 
 
 def change_named_decay(net: nn.Module) -> None:
-    opt = weir.DistributedOptimizer(net, "adam", rate=0.1)
+    opt = weir.DistributedOptimizer(net, "adam", learning_rate=0.1)
     loop(net, opt, lambda: opt.param_groups[0].update(weight_decay=0.1))
 
 
@@ -159,25 +159,25 @@ def autocast(net: nn.Module) -> None:
 
 
 def step_rarely(net: nn.Module) -> None:
-    opt = weir.DistributedOptimizer(net, "sgd", rate=0.1)
+    opt = weir.DistributedOptimizer(net, "sgd", learning_rate=0.1)
     for step in opt.steps(4):
         if step % 2:
             opt.step()
 
 
 def keep_late(net: nn.Module) -> None:
-    opt = weir.DistributedOptimizer(net, "sgd", rate=0.1)
+    opt = weir.DistributedOptimizer(net, "sgd", learning_rate=0.1)
     loop(net, opt, lambda: opt.keep(net))
 
 
 def grow(net: nn.Module) -> None:
-    opt = weir.DistributedOptimizer(net, "sgd", rate=0.1)
+    opt = weir.DistributedOptimizer(net, "sgd", learning_rate=0.1)
     scheduler = optim.lr_scheduler.StepLR(opt, 1)
     loop(net, opt, lambda: setattr(scheduler, "history", list(range(9999))))
 
 
 def batches(net: nn.Module, loader: DataLoader) -> None:
-    weir.DistributedOptimizer(net, "sgd", rate=0.1).batches(loader)
+    weir.DistributedOptimizer(net, "sgd", learning_rate=0.1).batches(loader)
 
 
 def train(net: nn.Module, opt: Any, steps: Iterable[Any]) -> list[Any]:
@@ -190,27 +190,27 @@ def train(net: nn.Module, opt: Any, steps: Iterable[Any]) -> list[Any]:
 
 
 def phases(net: nn.Module) -> None:
-    opt = weir.DistributedOptimizer(net, "sgd", rate=0.1)
+    opt = weir.DistributedOptimizer(net, "sgd", learning_rate=0.1)
     assert [train(net, opt, opt.steps(count)) for count in (3, 0, 2)] == [[0, 1, 2], [], [3, 4]]
-    other = weir.DistributedOptimizer(net, "sgd", rate=0.1)
+    other = weir.DistributedOptimizer(net, "sgd", learning_rate=0.1)
     assert train(net, other, other.steps(2)) == [0, 1]
 
 
 def peek(net: nn.Module) -> None:
-    opt = weir.DistributedOptimizer(net, "sgd", rate=0.1)
+    opt = weir.DistributedOptimizer(net, "sgd", learning_rate=0.1)
     epoch = opt.batches(DataLoader(range(2)))
     next(iter(epoch))
     assert [step for _ in range(2) for step, _ in train(net, opt, epoch)] == [0, 1, 2, 3]
 
 
 def reenter(net: nn.Module, count: int = 3) -> None:
-    opt = weir.DistributedOptimizer(net, "sgd", rate=0.1)
+    opt = weir.DistributedOptimizer(net, "sgd", learning_rate=0.1)
     train(net, opt, islice(opt.steps(3), 2))
     assert [train(net, opt, opt.steps(count)) for _ in range(2)] == [[2], []]
 
 
 def outlast_schedule(net: nn.Module) -> None:
-    opt = weir.DistributedOptimizer(net, "sgd", rate=0.1, schedule={"name": "cosine"})
+    opt = weir.DistributedOptimizer(net, "sgd", learning_rate=0.1, schedule={"name": "cosine"})
     loop(net, opt)
     loop(net, opt)
 
@@ -224,23 +224,23 @@ def repeat_kv(_: nn.Module) -> None:
 
 def shuffle(net: nn.Module, own_seed: int = 1, **seed: int) -> None:
     torch.manual_seed(own_seed)
-    opt = weir.DistributedOptimizer(net, "sgd", rate=0.1)
+    opt = weir.DistributedOptimizer(net, "sgd", learning_rate=0.1)
     train(net, opt, opt.batches(DataLoader(range(4), shuffle=True), **seed))
 
 
 def drop_out(net: nn.Module) -> None:
-    opt = weir.DistributedOptimizer(net, "sgd", rate=0.1)
+    opt = weir.DistributedOptimizer(net, "sgd", learning_rate=0.1)
     train(nn.Sequential(nn.Dropout(), net), opt, opt.batches(DataLoader(range(4))))
 
 
 def keep_twice(net: nn.Module) -> None:
-    opt, other = weir.DistributedOptimizer(net, "sgd", rate=0.1), nn.Linear(1, 1)
+    opt, other = weir.DistributedOptimizer(net, "sgd", learning_rate=0.1), nn.Linear(1, 1)
     opt.keep(other)
     opt.keep(other, per_replica=True)
 
 
 def keep_model_per_replica(net: nn.Module) -> None:
-    opt = weir.DistributedOptimizer(net, "sgd", rate=0.1)
+    opt = weir.DistributedOptimizer(net, "sgd", learning_rate=0.1)
     opt.keep(net[0], per_replica=True)
     loop(net, opt)
 

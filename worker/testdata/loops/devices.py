@@ -21,7 +21,7 @@ class Bag(nn.Module):
 
 
 def refusal() -> str:
-    opt = weir.DistributedOptimizer(nn.Linear(2, 1), "sgd", rate=0.1)
+    opt = weir.DistributedOptimizer(nn.Linear(2, 1), "sgd", learning_rate=0.1)
     try:
         next(opt.steps(1))
     except RuntimeError as error:

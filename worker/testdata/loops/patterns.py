@@ -252,7 +252,7 @@ class Named(BatchNorm):
     def wrap(self, distributed: Any) -> optim.Optimizer:
         if not isinstance(distributed, type):
             return super().wrap(distributed)
-        return distributed(self.net, "adam", rate=0.01, weight_decay=0.1)
+        return distributed(self.net, "adam", learning_rate=0.01, weight_decay=0.1)
 
     def prepare(self, opt: Any) -> None:
         self.scheduler = lr_scheduler.ExponentialLR(opt, 0.9)

@@ -6,7 +6,7 @@ import weir
 
 store = weir.kv()
 store.init("weights", np.zeros(2))
-store.set_optimizer("momentum", rate=float(os.environ["RATE"]))
+store.set_optimizer("momentum", learning_rate=float(os.environ["RATE"]))
 for step in store.steps(int(os.environ["STEPS"])):
     time.sleep(0.002)
     store.push("weights", store.pull("weights") - [1, np.sin(step)])

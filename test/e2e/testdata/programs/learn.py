@@ -18,7 +18,7 @@ def first(mark):
 
 store = weir.kv()
 store.init("weights", np.zeros(4))
-store.set_optimizer("adam", rate=0.05)
+store.set_optimizer("adam", learning_rate=0.05)
 target = np.array([1, -1, 0.5, 0])
 for step in store.steps(300):
     if os.environ["MARKS"] and store.rank == 1:

@@ -1,8 +1,7 @@
-"""Check that standard argument names produce the same requests as the original ones."""
+"""Check the requests that the arguments of a Cluster produce."""
 
 from unittest import mock
 
-import pytest
 import weir
 
 
@@ -41,27 +40,16 @@ def test_train():
     for args in ["clicks@1"], [Plain, "clicks@1"]:
         assert request("train", *args, learning_rate=0.5)["settings"] == {"train.optimizer.rate": 0.5}
 
-    settings = request("train", "clicks@1", optimizer={"name": "sgd", "learning_rate": 0.5})["settings"]
-    assert settings == {"train.optimizer": {"name": "sgd", "rate": 0.5}}
-    with pytest.raises(TypeError, match="pass only learning_rate"):
-        request("train", "clicks@1", learning_rate=0.5, rate=0.1)
-
 
 def test_constructor_keeps_its_learning_rate():
-    settings = request("train", WithLearningRate, "clicks@1", learning_rate=0.5, rate=0.1)["settings"]
-    assert settings == {"train.optimizer.rate": 0.1, "train.model.arguments": {"learning_rate": 0.5}}
+    settings = request("train", WithLearningRate, "clicks@1", learning_rate=0.5, settings={"train.optimizer.learning_rate": 0.1})["settings"]
+    assert settings == {"train.optimizer.learning_rate": 0.1, "train.model.arguments": {"learning_rate": 0.5}}
 
 
 def test_submit():
-    assert request("submit", "name: a\n", from_run=7) == request("submit", "name: a\n", like=7)
     assert request("submit", "name: a\n", from_run=7)["like"] == "7"
 
 
 def test_workflow_keeps_its_from_run_input():
-    body = request("submit", "inputs:\n  from_run: {type: integer}\n", from_run=7, like=3)
-    assert (body["inputs"], body["like"]) == ({"from_run": 7}, "3")
-
-
-def test_deploy():
-    body = request("deploy", "a@1", canary={"max_regression": 0.1, "max_latency_ratio": 2, "metric": "sold"})
-    assert body["deployments"][0]["canary"] == {"worse": 0.1, "slower": 2, "metric": "sold"}
+    body = request("submit", "inputs:\n  from_run: {type: integer}\n", from_run=7)
+    assert (body["inputs"], body["like"]) == ({"from_run": 7}, "")
