@@ -13,8 +13,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader/source"
@@ -70,9 +68,6 @@ func (u *uploader) storeInputs(ctx context.Context, files []*weirv1.InputFile) e
 	toUpload, large := source.SplitBySize(files)
 	if len(large) > 0 {
 		located, err := u.control.LocateFiles(ctx, &weirv1.LocateFilesRequest{Files: large})
-		if isUnimplemented(err) {
-			return nil
-		}
 		if err != nil {
 			return err
 		}
@@ -85,30 +80,15 @@ func (u *uploader) storeInputs(ctx context.Context, files []*weirv1.InputFile) e
 	return u.store(ctx, toUpload)
 }
 
-// isUnimplemented reports whether err comes from a cluster of the first release, which has no upload API and reads
-// files by path.
-func isUnimplemented(err error) bool { return status.Code(err) == codes.Unimplemented }
-
-// Refusal explains a SubmitRun error for a workflow that is valid locally: during an upgrade, the leader may run an
-// older release that does not support all of it. Other errors are returned unchanged.
-func Refusal(ctx context.Context, control weirv1.ControlClient, err error) error {
-	if status.Code(err) != codes.InvalidArgument {
-		return err
-	}
-	if _, probeErr := control.FindObjects(ctx, &weirv1.FindObjectsRequest{}); !isUnimplemented(probeErr) {
-		return err
-	}
-	return status.Errorf(codes.InvalidArgument, "the leader runs an older release that does not support everything in this workflow; "+
-		"upgrade it and submit again. The leader reported:\n%s", status.Convert(err).Message())
-}
+// Refusal returns err, the error of SubmitRun.
+//
+// Deprecated: The error needs no explanation; use it directly.
+func Refusal(_ context.Context, _ weirv1.ControlClient, err error) error { return err }
 
 // store uploads the files that the blob store lacks. It uses many bounded requests, so that an interruption loses
 // little work.
 func (u *uploader) store(ctx context.Context, files []*weirv1.InputFile) error {
 	missing, err := u.missing(ctx, files)
-	if isUnimplemented(err) {
-		return nil
-	}
 	if err != nil {
 		return err
 	}
@@ -280,9 +260,6 @@ func (u *uploader) storeCode(ctx context.Context, s *Submission) error {
 		}
 		u.total += int64(packed.Len())
 		ref, err := u.storeStream(ctx, &packed, "")
-		if isUnimplemented(err) {
-			return nil
-		}
 		if err != nil {
 			return err
 		}

@@ -87,11 +87,11 @@ func TestUnverifiedBucketBypassesTheCache(t *testing.T) {
 		for range 2 {
 			baseRun = c.runToEnd(client, &weirv1.SubmitRunRequest{Like: first.Id, Inputs: unverified}, succeeded)
 			if reused(baseRun) != "false true" {
-				t.Errorf("--like with another input: reused %s", reused(baseRun))
+				t.Errorf("--from-run with another input: reused %s", reused(baseRun))
 			}
 		}
 		if run := c.runToEnd(client, &weirv1.SubmitRunRequest{Like: baseRun.Id}, succeeded); reused(run) != "false true" {
-			t.Errorf("--like with the same input: reused %s", reused(run))
+			t.Errorf("--from-run with the same input: reused %s", reused(run))
 		}
 		for range 2 {
 			run := local()

@@ -118,7 +118,7 @@ func TestInitWritesWhatTheRoleCanRun(t *testing.T) {
 	c, data := newCluster(t), absPath(t, "..", "..", "examples", "tips", "rides.csv.gz")
 	operator := c.addTeam(t, "olga", "fares")
 	var created struct{ Token string }
-	c.decode(t, &created, "token", "create", "--for", "sue", "--team", "fares", "--right", "submitter")
+	c.decode(t, &created, "token", "create", "--user", "sue", "--team", "fares", "--role", "submitter")
 	submitter := teamMember{c, append(slices.Clone(c.environment), "WEIR_TOKEN="+created.Token)}
 
 	if r := submitter.weir(t, "model", "show", "tips"); r.code != 2 {

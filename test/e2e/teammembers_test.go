@@ -54,7 +54,7 @@ func TestSubmissionsOfTeamMembers(t *testing.T) {
 	})
 	t.Run("the schedule of a removed user is suspended", func(t *testing.T) {
 		vera.must(t, "schedule", "add", spec)
-		contains(t, admin.must(t, "team", "rm", "--person", "vera"), "schedule report is suspended")
+		contains(t, admin.must(t, "team", "rm", "--user", "vera"), "schedule report is suspended")
 		admin.must(t, "team", "add", "vision", "sam")
 		contains(t, sam.must(t, "schedule", "ls"), "suspended", "its owner vera was removed from the cluster")
 		sam.must(t, "schedule", "take-over", "report")

@@ -37,7 +37,7 @@ func (c *cluster) addTeam(t *testing.T, name, team string) teamMember {
 		t.Fatal(r.stderr)
 	}
 	var created struct{ Token string }
-	r := c.weir(t, "token", "create", "--for", name, "--team", team, "--right", "admin", "-o", "json")
+	r := c.weir(t, "token", "create", "--user", name, "--team", team, "--role", "admin", "-o", "json")
 	if err := json.Unmarshal([]byte(r.stdout), &created); err != nil || created.Token == "" {
 		t.Fatalf("%v: %s%s", err, r.stdout, r.stderr)
 	}

@@ -50,7 +50,7 @@ type flowRun struct {
 // submit runs the workflow to completion, with the step cache enabled.
 func (p project) submit(arguments ...string) (run flowRun) {
 	p.t.Helper()
-	if !slices.Contains(arguments, "--like") && !slices.Contains(arguments, "--from-run") {
+	if !slices.Contains(arguments, "--from-run") {
 		arguments = append(arguments, p.spec())
 	}
 	r := p.weir(p.t, append([]string{"submit", "--watch", "-o", "json"}, arguments...)...)
@@ -157,7 +157,7 @@ func TestStepCacheTracksCodePerStep(t *testing.T) {
 	p.want("download(cached) prepare(cached)=1 report")
 	p.write("common/rate.sh", "set -- 22")
 	run := p.want("download(cached) prepare=22 report")
-	p.want("download prepare=22 report", "--like", fmt.Sprint(run.Number), "--fresh")
+	p.want("download prepare=22 report", "--from-run", fmt.Sprint(run.Number), "--fresh")
 }
 
 func TestHandlerReportsWhyAStepFailed(t *testing.T) {

@@ -43,7 +43,7 @@ steps: {a: {operator: command, restarts: 0, with: {command: [sh, -c, 'sh out.sh 
 		t.Fatalf("%+v", r)
 	}
 	named := p.want("a=[6,8,1]", "-p", "data=inherited@1", "-p", "name=8")
-	p.want("a=[6,4,1]", p.spec(), "--like", fmt.Sprint(named.Number), "-p", "name=4")
+	p.want("a=[6,4,1]", p.spec(), "--from-run", fmt.Sprint(named.Number), "-p", "name=4")
 }
 
 func TestLargeOutputsReachTheUser(t *testing.T) {

@@ -2,8 +2,8 @@ import { expect, test } from './harness'
 
 test('an admin assigns roles, revokes tokens and reads the audit log', async ({ page, weir, checkPage }) => {
   await weir('team', 'add', 'vision')
-  await weir('token', 'create', '--for', 'anna', '--team', 'vision', '--note', 'her laptop')
-  await weir('token', 'create', '--for', 'nightly', '--right', 'viewer')
+  await weir('token', 'create', '--user', 'anna', '--team', 'vision', '--note', 'her laptop')
+  await weir('token', 'create', '--user', 'nightly', '--role', 'viewer')
   await page.goto('/people')
   const vision = page.getByRole('region', { name: 'vision' })
   await vision.getByLabel('Role of anna').selectOption('operator')
@@ -34,7 +34,7 @@ test('a node is drained and undrained', async ({ page }) => {
 })
 
 test('a viewer sees no actions that would be denied', async ({ browser, weir, baseURL }) => {
-  const created = JSON.parse(await weir('token', 'create', '--for', 'eve', '--right', 'viewer', '-o', 'json'))
+  const created = JSON.parse(await weir('token', 'create', '--user', 'eve', '--role', 'viewer', '-o', 'json'))
   const page = await (await browser.newContext({ storageState: undefined, baseURL })).newPage()
   await page.goto('/login')
   await page.getByLabel(/^Or paste/).fill(created.token)

@@ -94,9 +94,6 @@ func writeCommandSection(page *strings.Builder, cmd *cobra.Command, heading stri
 	if !cmd.HasSubCommands() || flags.HasFlags() {
 		fmt.Fprintf(page, "\n```text\n%s\n```\n", cmd.UseLine())
 	}
-	if len(cmd.Aliases) > 0 {
-		fmt.Fprintf(page, "\nAlias: `%s`\n", strings.Join(cmd.Aliases, "`, `"))
-	}
 	for paragraph := range strings.SplitSeq(strings.TrimSpace(cmd.Long), "\n\n") {
 		switch {
 		case paragraph == "" || paragraph == cmd.Short+".":

@@ -54,49 +54,16 @@ func TestCommandsWithTheirOwnClusterIgnoreTheTeam(t *testing.T) {
 	}
 }
 
-func TestOldAndNewFlagNamesSetTheSameValue(t *testing.T) {
-	for _, c := range []struct{ command, name, old, value string }{
-		{"token create", "user", "for", "anna"},
-		{"token create", "role", "right", "admin"},
-		{"token rm", "user", "for", "anna"},
-		{"team add", "role", "right", "admin"},
-		{"team rm", "user", "person", "anna"},
-		{"admin audit", "user", "person", "anna"},
-		{"queue", "user", "person", "anna"},
-		{"logout", "revoke", "end", "true"},
-		{"data share", "revoke", "end", "true"},
-		{"model share", "revoke", "end", "true"},
-		{"data synth", "offset", "first", "7"},
-		{"queue simulate", "grace-period", "handover", "7s"},
-		{"agent", "engine-binary", "engine-program", "/opt/weir"},
-	} {
-		for _, typed := range []string{c.name, c.old} {
-			cmd, _, err := newRootCommand().Find(strings.Fields(c.command))
-			if err != nil {
-				t.Fatal(err)
-			}
-			if err := cmd.ParseFlags([]string{"--" + typed + "=" + c.value}); err != nil {
-				t.Errorf("%s --%s: %v", c.command, typed, err)
-			} else if got := cmd.Flags().Lookup(c.name).Value.String(); got != c.value {
-				t.Errorf("%s --%s: --%s is %q, want %q", c.command, typed, c.name, got, c.value)
-			}
-		}
-	}
-}
-
-func TestFlagAliases(t *testing.T) {
+func TestPrecedenceOfFlagSources(t *testing.T) {
 	for name, c := range map[string]struct {
 		args                 []string
 		variable, file, want string
 	}{
-		"name":                         {args: []string{"--from-run", "1"}, want: "1"},
-		"alias":                        {args: []string{"--like=1"}, want: "1"},
-		"variable":                     {variable: "WEIR_SUBMIT_FROM_RUN", want: "2"},
-		"variable of the alias":        {variable: "WEIR_SUBMIT_LIKE", want: "2"},
-		"file":                         {file: "submit: {from-run: 3}", want: "3"},
-		"alias in the file":            {file: "submit: {like: 3}", want: "3"},
-		"typed alias beats variable":   {args: []string{"--like", "1"}, variable: "WEIR_SUBMIT_FROM_RUN", want: "1"},
-		"variable of alias beats file": {variable: "WEIR_SUBMIT_LIKE", file: "submit: {from-run: 3}", want: "2"},
+		"flag":                {args: []string{"--from-run", "1"}, want: "1"},
+		"variable":            {variable: "WEIR_SUBMIT_FROM_RUN", want: "2"},
+		"file":                {file: "submit: {from-run: 3}", want: "3"},
+		"flag beats variable": {args: []string{"--from-run", "1"}, variable: "WEIR_SUBMIT_FROM_RUN", want: "1"},
+		"variable beats file": {variable: "WEIR_SUBMIT_FROM_RUN", file: "submit: {from-run: 3}", want: "2"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "config.yaml")

@@ -69,29 +69,23 @@ func flagVariable(cmd *cobra.Command, flag string) string {
 	return "WEIR_" + strings.ToUpper(strings.NewReplacer(" ", "_", "-", "_").Replace(commandName(cmd)+" "+flag))
 }
 
-// lookup finds a value for a flag in the environment or the file, under the flag's name or an alias. It returns the
-// name that was used and where it was found.
-func (f settingsFile) lookup(cmd *cobra.Command, flag *pflag.Flag) (values []string, name, origin string) {
-	for _, name := range cmdline.FlagNames(flag) {
-		if origin := flagVariable(cmd, name); os.Getenv(origin) != "" {
-			return []string{os.Getenv(origin)}, name, origin
-		}
+// lookup finds a value for a flag in the environment or the file. origin is where it was found, or "".
+func (f settingsFile) lookup(cmd *cobra.Command, flag *pflag.Flag) (values []string, origin string) {
+	if origin := flagVariable(cmd, flag.Name); os.Getenv(origin) != "" {
+		return []string{os.Getenv(origin)}, origin
 	}
-	for _, name := range cmdline.FlagNames(flag) {
-		value, ok := f.values[commandName(cmd)][name]
-		if !ok {
-			continue
-		}
-		list, ok := value.([]any)
-		if !ok {
-			list = []any{value}
-		}
-		for _, item := range list {
-			values = append(values, fmt.Sprint(item))
-		}
-		return values, name, f.path
+	value, ok := f.values[commandName(cmd)][flag.Name]
+	if !ok {
+		return nil, ""
 	}
-	return nil, "", ""
+	list, ok := value.([]any)
+	if !ok {
+		list = []any{value}
+	}
+	for _, item := range list {
+		values = append(values, fmt.Sprint(item))
+	}
+	return values, f.path
 }
 
 // applySettings sets the flags that are not on the command line from the environment and the configuration file.
@@ -108,7 +102,7 @@ func applySettings(cmd *cobra.Command) error {
 		if flag.Changed || flag.Name == "help" || firstErr != nil {
 			return
 		}
-		values, _, origin := file.lookup(cmd, flag)
+		values, origin := file.lookup(cmd, flag)
 		for _, value := range values {
 			if err := cmd.Flags().Set(flag.Name, value); err != nil {
 				firstErr = exitcode.Usagef("%s: %w", origin, err)
@@ -202,10 +196,10 @@ func (f settingsFile) effective(root *cobra.Command, onlyCommand string, withDef
 			if flag.Name == "help" || (onlyCommand != "" && name != onlyCommand) {
 				return
 			}
-			values, usedName, origin := f.lookup(cmd, flag)
+			values, origin := f.lookup(cmd, flag)
 			switch {
 			case origin != "":
-				settings = append(settings, effectiveSetting{name, usedName, strings.Join(values, " "), origin})
+				settings = append(settings, effectiveSetting{name, flag.Name, strings.Join(values, " "), origin})
 			case withDefaults:
 				settings = append(settings, effectiveSetting{name, flag.Name, flag.DefValue, "default"})
 			}

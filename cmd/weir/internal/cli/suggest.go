@@ -82,11 +82,11 @@ func visibleCommands(cmd *cobra.Command) (list []*cobra.Command) {
 	return list
 }
 
-// commandsNamed returns the paths of the commands with a name or alias. The subcommands of 'weir run' come first.
+// commandsNamed returns the paths of the commands with a name. The subcommands of 'weir run' come first.
 func commandsNamed(commands []*cobra.Command, name string) (paths []string) {
 	for _, c := range commands {
 		switch {
-		case c.Name() != name && !c.HasAlias(name):
+		case c.Name() != name:
 		case c.Parent().Name() == "run":
 			paths = slices.Insert(paths, 0, commandName(c))
 		default:

@@ -6,7 +6,6 @@ import (
 	"math"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/model/boost"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow/proposal"
@@ -46,7 +45,7 @@ func (t *testbed) trees() []candidate {
 		c := boost.Config{
 			Params: boost.Params{Leaves: leaves, LearningRate: 0.05}, Seed: seed,
 			Classes: len(t.schema.Classes), Numbers: len(t.schema.Unscaled().Features), Categories: len(categories),
-			EncodesCategories: t.schema.Edition.Has(edition.EncodedCategories),
+			EncodesCategories: true,
 		}
 		c.Rounds = min(maxRounds, int(treeBudget/t.roundCost(c)))
 		if c.Rounds < slowRounds {

@@ -109,7 +109,7 @@ export function NodeHistory({ node }: { node: string }) {
             </>
           ) : (
             <Empty>
-              Not measured in this period. A node that represents Kubernetes or Slurm, or runs an earlier release, has no history.
+              Not measured in this period. A node that represents Kubernetes or Slurm has no history.
             </Empty>
           )
         }

@@ -51,7 +51,7 @@ export default function Evaluation({ version, versions }: { version: Version; ve
                 : `${name} was evaluated by `}
               <Link href={`/runs/${data.run}?tab=metrics&step=${data.step}`}>run {data.run}</Link>, <Time at={data.evaluated_at} />.
             </p>
-          ) : error?.message.includes('no evaluation report') ? (
+          ) : error?.code === 'not_found' ? (
             <Empty command={`weir model evaluate ${name} --data TABLE`}>
               {name} has no evaluation report, because no evaluate step has written one for it. To evaluate it on a table with labels:
             </Empty>

@@ -166,7 +166,6 @@ machines unless you pass --revoke.`,
 		RunE: opts.run,
 	}
 	cmd.Flags().BoolVar(&opts.revoke, "revoke", false, "also revoke the token")
-	cmdline.AliasFlag(cmd.Flags(), "revoke", "end")
 	return cmd
 }
 

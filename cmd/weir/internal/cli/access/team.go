@@ -101,7 +101,6 @@ func newTeamAddCommand() *cobra.Command {
 		RunE: opts.run,
 	}
 	cmd.Flags().StringVar(&opts.role, "role", rbac.Submitter.String(), "role of the new members: viewer, submitter, operator or admin")
-	cmdline.AliasFlag(cmd.Flags(), "role", "right")
 	return cmd
 }
 
@@ -161,7 +160,6 @@ lists them.`,
 	}
 	cmd.Flags().StringVar(&opts.user, "user", "", "user to remove from the cluster")
 	cmd.Flags().BoolVar(&opts.keepJoinTokens, "keep-join-tokens", false, "with --user: keep the user's join tokens valid, such as those in machine images")
-	cmdline.AliasFlag(cmd.Flags(), "user", "person")
 	return cmd
 }
 

@@ -63,10 +63,8 @@ and user management.`,
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&opts.request.Person, "user", "", "user or service account that owns the token (default: you)")
-	cmdline.AliasFlag(flags, "user", "for")
 	flags.StringVar(&opts.role, "role", "",
 		"viewer, submitter, operator or admin: the role of a new user (default: submitter), or the highest role that an existing user's token can use")
-	cmdline.AliasFlag(flags, "role", "right")
 	flags.StringVar(&opts.request.Team, "team", "", "team in which the role applies")
 	flags.StringVar(&opts.request.Note, "note", "", "description of the token's purpose")
 	flags.Var(&opts.ttl, "ttl", "how long the token is valid, such as 30d, 12h or never")
@@ -167,7 +165,6 @@ The IDs from 'weir node token ls' revoke join tokens. Machines that have joined 
 		RunE: opts.run,
 	}
 	cmd.Flags().StringVar(&opts.user, "user", "", "revoke all tokens of this user or service account")
-	cmdline.AliasFlag(cmd.Flags(), "user", "for")
 	return cmd
 }
 

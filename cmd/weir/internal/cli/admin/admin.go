@@ -7,10 +7,8 @@ package admin
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strconv"
 	"time"
 
@@ -131,7 +129,6 @@ crashes, up to one second of records may be lost.`,
 	flags := cmd.Flags()
 	flags.Var(&opts.since, "since", "show only records newer than this, such as 7d or 12h")
 	flags.StringVar(&opts.request.Person, "user", "", "show only calls by this user or service account")
-	cmdline.AliasFlag(flags, "user", "person")
 	flags.BoolVar(&opts.request.Refused, "refused", false, "show only unsuccessful calls: those that were denied or returned an error")
 	flags.Uint32VarP(&opts.request.Limit, "limit", "n", 100, "maximum number of records")
 	output.AddListFlag(cmd, &opts.format)
@@ -295,20 +292,13 @@ func changeBuckets(cmd *cobra.Command, request *weirv1.ChangeBucketAccessRequest
 		if err != nil {
 			return err
 		}
-		if err := printBuckets(cmd.OutOrStdout(), response.GetAccess()); err != nil {
-			return err
-		}
-		writes := (*weirv1.BucketGrant).GetWrite
-		if slices.ContainsFunc(request.Add, writes) && !slices.ContainsFunc(response.GetAccess().GetGrants(), writes) {
-			return errors.New("only reading was allowed, because the coordinators run an earlier release; upgrade them, and run the command again")
-		}
-		return nil
+		return printBuckets(cmd.OutOrStdout(), response.GetAccess())
 	})
 }
 
 // checkBuckets warns about an upgraded cluster in which no admin has chosen a mode.
 func checkBuckets(ctx context.Context, client weirv1.ControlClient) []*weirv1.Examined {
-	response, _ := client.GetBucketAccess(ctx, &weirv1.GetBucketAccessRequest{}) // Earlier releases have no such method.
+	response, _ := client.GetBucketAccess(ctx, &weirv1.GetBucketAccessRequest{}) // Other checks report an unreachable cluster.
 	if !response.GetInherited() {
 		return nil
 	}

@@ -60,12 +60,9 @@ The block cache is listed as "decoded", and counts toward no team's usage.`,
 }
 
 func printStore(ctx context.Context, w io.Writer, client weirv1.ControlClient, response *weirv1.ShowStoreResponse, shown []*weirv1.StoreShare) error {
-	total, garbage := uint64(0), uint64(0)
+	total := uint64(0)
 	for _, share := range response.GetShares() {
 		total += share.GetBytes()
-	}
-	for _, o := range response.GetDoomed() {
-		garbage += o.GetBytes()
 	}
 	rows := [][]string{{"KIND", "OWNER", "OBJECTS", "SIZE"}}
 	for _, share := range shown {
@@ -82,9 +79,8 @@ func printStore(ctx context.Context, w io.Writer, client weirv1.ControlClient, r
 	if err := printTeamUsage(w, response.GetTeams()); err != nil {
 		return err
 	}
-	garbage = max(garbage, response.GetGarbageBytes()) // Older coordinators send only the list.
 	fmt.Fprintf(w, "\n%s in total", humanize.Bytes(total))
-	if garbage > 0 {
+	if garbage := response.GetGarbageBytes(); garbage > 0 {
 		fmt.Fprintf(w, ", of which %s is unreferenced or cached; delete it with 'weir store prune'", humanize.Bytes(garbage))
 	}
 	return output.Println(w)
@@ -210,7 +206,5 @@ func (opts *pruneOptions) run(ctx context.Context, cmd *cobra.Command, client we
 	if bytes > total {
 		fmt.Fprintf(cmd.OutOrStdout(), "and %s not listed above\n", humanize.Bytes(bytes-total))
 	}
-	// Older coordinators send only the list.
-	count, total = max(count, uint64(len(objects))), max(bytes, total)
-	return output.Printf(cmd.OutOrStdout(), "%s %s, %s\n", humanize.Amount(int(count), "object"), verb, humanize.Bytes(total))
+	return output.Printf(cmd.OutOrStdout(), "%s %s, %s\n", humanize.Amount(int(count), "object"), verb, humanize.Bytes(bytes))
 }

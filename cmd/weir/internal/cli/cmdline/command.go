@@ -1,6 +1,6 @@
 // Package cmdline provides the building blocks that weir's commands share.
 //
-// It has the common command shapes (NewGroup, NewList, Connected), flag types and aliases, access to the global flags,
+// It has the common command shapes (NewGroup, NewList, Connected), flag types, access to the global flags,
 // and the build version. It defines no command itself, and does not import a package that does.
 package cmdline
 
@@ -9,13 +9,11 @@ import (
 	"crypto/rand"
 	"fmt"
 	"io"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -79,32 +77,6 @@ func Connected(run func(ctx context.Context, cmd *cobra.Command, client weirv1.C
 func WithExamples(cmd *cobra.Command, lines ...string) *cobra.Command {
 	cmd.Example = "  " + strings.Join(lines, "\n  ")
 	return cmd
-}
-
-// aliasAnnotation is the key of the flag annotation that lists a flag's other names.
-const aliasAnnotation = "weir_aliases"
-
-// AliasFlag makes the flag called name available under other names too: on the command line, in the configuration file
-// and as WEIR_* variables. Help lists the flag once and mentions the aliases. Call it after defining the flag.
-func AliasFlag(flags *pflag.FlagSet, name string, aliases ...string) {
-	flag := flags.Lookup(name)
-	if flag.Annotations == nil {
-		flag.Annotations = make(map[string][]string)
-	}
-	flag.Annotations[aliasAnnotation] = append(flag.Annotations[aliasAnnotation], aliases...)
-	flag.Usage += fmt.Sprintf(" (alias: --%s)", strings.Join(aliases, ", --"))
-	previous := flags.GetNormalizeFunc()
-	flags.SetNormalizeFunc(func(set *pflag.FlagSet, typed string) pflag.NormalizedName {
-		if slices.Contains(aliases, typed) {
-			typed = name
-		}
-		return previous(set, typed)
-	})
-}
-
-// FlagNames returns the name of a flag, followed by its aliases.
-func FlagNames(flag *pflag.Flag) []string {
-	return append([]string{flag.Name}, flag.Annotations[aliasAnnotation]...)
 }
 
 // Lifetime is the value of a flag such as 30d, 12h or never.

@@ -19,7 +19,6 @@ import (
 	"github.com/weir-ml/weir/agent/engine/kubernetes/apiserver"
 	"github.com/weir-ml/weir/agent/engine/slurm"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/humanize"
@@ -152,7 +151,6 @@ func (f *engineFlags) register(flags *pflag.FlagSet) {
 		"with --engine, total resource limit for all Slurm jobs or Kubernetes pods, such as cpu=64,memory=256GB (default: all available)")
 	flags.StringVar(&f.program, "engine-binary", "",
 		"with --engine, path to the weir binary on the Slurm or Kubernetes nodes (default: the path on this machine)")
-	cmdline.AliasFlag(flags, "engine-binary", "engine-program")
 	flags.StringVar(&f.slurm.Partition, "partition", "", "Slurm: partition for all jobs")
 	flags.StringVar(&f.slurm.Account, "account", "", "Slurm: account for all jobs")
 	flags.StringVar(&f.slurm.QOS, "qos", "", "Slurm: quality of service (QOS) for all jobs")

@@ -53,10 +53,7 @@ func (b storeBinder) Node(ctx context.Context) (weirv1.NodeService_ConnectClient
 	if err != nil {
 		return nil, err
 	}
-	// A leader of release 1.0.0 sends no ID. In that case, keep checking against any ID that a newer leader sent earlier.
-	if id := strings.Join(header.Get(identity.Header), ""); id != "" || b.store.ClusterID() == "" {
-		b.store.Bind(identity.Cluster(id))
-	}
+	b.store.Bind(identity.Cluster(strings.Join(header.Get(identity.Header), "")))
 	return stream, nil
 }
 

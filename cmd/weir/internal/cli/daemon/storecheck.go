@@ -31,7 +31,7 @@ type storeCheck struct {
 // been found, check always succeeds, so that a working agent keeps its tasks across leader changes.
 func (s *storeCheck) check(ctx context.Context) error {
 	mark := s.mark()
-	if mark == "" || s.found { // No marker: the leader runs an older release, or has not written it yet.
+	if mark == "" || s.found { // The leader may not have written a marker yet.
 		return nil
 	}
 	readCtx, cancel := context.WithTimeout(ctx, markReadTimeout)

@@ -169,7 +169,7 @@ func runTask(ctx context.Context, role string, logger *slog.Logger) error {
 			if err := json.Unmarshal([]byte(cmp.Or(os.Getenv(scope.PrivateVariable), "[]")), &private); err != nil {
 				return exitcode.Usagef("%s: %w", scope.PrivateVariable, err)
 			}
-			numCores, _ := strconv.Atoi(os.Getenv("WEIR_CORES")) // An agent of an earlier release does not set it.
+			numCores, _ := strconv.Atoi(os.Getenv("WEIR_CORES")) // 0 selects the default.
 			cfg := worker.Config{
 				TaskID: id, Folder: os.Getenv("WEIR_FOLDER"), Store: store, Storage: store.URL, Private: private,
 				Faults: faults, Logger: logger, Registry: registry, Cache: tables, Cores: numCores, SpinTime: cores.SpinTime,
@@ -198,15 +198,13 @@ func runTask(ctx context.Context, role string, logger *slog.Logger) error {
 
 // newTaskClient returns a client for the coordinators that authenticates as a task.
 func newTaskClient(coordinators []string, authority, token string) (*control.Client, error) {
-	cfg := control.Config{Addresses: coordinators, Token: token}
+	cfg := control.Config{Addresses: coordinators, Token: token, Keys: pki.NewKeyring(nil, nil)} // Local connections need no pins.
 	if authority != "" {
 		pins, err := pki.ParsePins(authority)
 		if err != nil {
 			return nil, exitcode.Usagef("WEIR_AUTHORITY: %w", err)
 		}
 		cfg.Keys = pki.NewKeyring(pins, nil)
-	} else { // The agent runs a release without TLS, whose coordinators accept plaintext.
-		cfg.Keys, cfg.AllowPlaintext = pki.NewKeyring(nil, nil), func() bool { return true }
 	}
 	return control.New(cfg)
 }

@@ -61,7 +61,6 @@ Runs that continue the same model take turns. Those that wait for theirs are lis
 		}),
 	}
 	cmd.Flags().StringVar(&request.Person, "user", "", "show only this user's steps")
-	cmdline.AliasFlag(cmd.Flags(), "user", "person")
 	cmd.Flags().Uint32Var(&request.Limit, "limit", 50, "maximum number of steps to list, up to 5,000")
 	output.AddListFlag(cmd, &format)
 	cmd.AddCommand(newQueueWhyCommand(), newQueuePriorityCommand(), newQueueSharesCommand(),

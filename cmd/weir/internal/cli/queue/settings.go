@@ -276,7 +276,7 @@ func exactDuration(d time.Duration) string {
 // PreemptionWarning returns a warning for an upgraded cluster whose admin has not yet decided on cross-team preemption.
 func PreemptionWarning(ctx context.Context, client weirv1.ControlClient) string {
 	response, err := client.ShowShares(ctx, &weirv1.ShowSharesRequest{})
-	// Other checks report an unreachable cluster, and older releases have no queue settings.
+	// Other checks report an unreachable cluster.
 	if err != nil || response.GetSettings().GetCrossTeamPreemption() != 0 {
 		return ""
 	}

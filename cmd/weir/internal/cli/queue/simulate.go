@@ -97,7 +97,6 @@ of time that their jobs spend running rather than waiting.`,
 	flags.Lookup("preemptible").NoOptDefVal = "100%"
 	flags.DurationVar(&s.costs.Handover, "grace-period", 0,
 		"time that a preempted job is given to write a checkpoint (default 30s, or 1s if TRACE is \"history\")")
-	cmdline.AliasFlag(flags, "grace-period", "handover")
 	flags.DurationVar(&s.costs.Restart, "restart", 0, "time that a preempted job needs to restart (default 30s, or 1s if TRACE is \"history\")")
 	flags.BoolVar(&s.noLimits, "no-limits", false, "ignore the jobs' time limits")
 	flags.StringVar(&s.groupBy, "by", "", "also show the mean wait time for each `group`: \"team\" or \"user\"")
@@ -130,7 +129,7 @@ func (s *simulation) check() (preemptible float64, err error) {
 	switch {
 	case err != nil || !(preemptible >= 0 && preemptible <= 1):
 		return 0, exitcode.Usagef("--preemptible=%s: invalid fraction; use a value such as 30%% or 0.3", s.preemptible)
-	case s.groupBy != "" && s.groupBy != "team" && s.groupBy != "user" && s.groupBy != "person":
+	case s.groupBy != "" && s.groupBy != "team" && s.groupBy != "user":
 		return 0, exitcode.Usagef("--by %s: invalid value; use team or user", s.groupBy)
 	case min(s.costs.Handover, s.costs.Restart) < 0 || max(s.costs.Handover, s.costs.Restart) > 24*time.Hour:
 		return 0, exitcode.Usagef("--grace-period and --restart must be between 0s and 24h")
@@ -193,7 +192,7 @@ func (s *simulation) run(cmd *cobra.Command) error {
 		return err
 	}
 	c := newComparison(s.source, t, policies, metrics, s.costs)
-	return s.format.Write(cmd.OutOrStdout(), c, func(w io.Writer) error { return c.write(w, strings.Replace(s.groupBy, "person", "user", 1)) })
+	return s.format.Write(cmd.OutOrStdout(), c, func(w io.Writer) error { return c.write(w, s.groupBy) })
 }
 
 // checkTrace rejects a trace without jobs or nodes.

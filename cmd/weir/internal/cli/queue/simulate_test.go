@@ -47,11 +47,10 @@ const smallTrace = `; MaxProcs: 2
 
 func TestSimulateOutput(t *testing.T) {
 	for flags, lines := range map[string][]string{
-		"--by person": {
+		"--by user": {
 			"4 jobs from 3 users in 1 team, on 2 nodes (2 CPU) Skipped: 1 never started recorded fcfs backfill defaults mean wait 39.8s 1m00s 20.0s 20.0s",
-			"jobs that can never run 0 1 1 1", "3 1 12.5 % 0s - - -", "warning: the nodes are too small for 1 job",
+			"jobs that can never run 0 1 1 1", "Mean wait by user: USER JOBS", "3 1 12.5 % 0s - - -", "warning: the nodes are too small for 1 job",
 		},
-		"--by user":         {"Mean wait by user: USER JOBS", "3 1 12.5 % 0s - - -"},
 		"--no-limits":       {"mean wait 39.8s 1m00s 1m00s"},
 		"--preemptible=50%": {"Preemptible: 2 jobs; a preemption costs 30s to checkpoint and 30s to restart"},
 		"--settings ../../../../../examples/queue/quota.yaml": {"quota.yaml: these teams have no jobs in the trace: vision"},

@@ -83,9 +83,7 @@ func removeCheckpoints(ctx context.Context, cmd *cobra.Command, client weirv1.Co
 	}
 	number := strconv.FormatUint(found.GetRun().GetNumber(), 10) // The audit log records the name as given.
 	response, err := client.RemoveCheckpoints(ctx, &weirv1.RemoveCheckpointsRequest{RequestId: cmdline.NewRequestID(), Run: number, KeepModels: keepModels})
-	if status.Code(err) == codes.Unimplemented {
-		return errors.New("the coordinators run an older release that cannot delete checkpoints; upgrade them")
-	} else if err != nil {
+	if err != nil {
 		return err
 	}
 	return output.Printf(cmd.OutOrStdout(), "removed %s of run %s\n", humanize.Amount(int(response.GetCount()), "checkpoint"), number)

@@ -54,7 +54,6 @@ The file extension selects the format: .csv, .csv.gz, .csv.zst or .parquet.`,
 	}
 	cmd.Flags().IntVar(&opts.clicks.Records, "records", 1_000_000, "number of records")
 	cmd.Flags().IntVar(&opts.clicks.First, "offset", 0, "index of the first record; use it to generate more files with the same users and items")
-	cmdline.AliasFlag(cmd.Flags(), "offset", "first")
 	cmd.Flags().IntVar(&opts.clicks.Users, "users", 10_000, "number of users; a few of them appear in many records")
 	cmd.Flags().IntVar(&opts.clicks.Items, "items", 1000, "number of items")
 	cmd.Flags().Uint64Var(&opts.clicks.Seed, "seed", 1, "random seed")

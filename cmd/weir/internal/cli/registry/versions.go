@@ -232,7 +232,6 @@ the admin role in the owning team.`,
 		}),
 	}
 	cmd.Flags().BoolVar(&revoked, "revoke", false, "stop sharing; the other team's existing runs and deployments keep running")
-	cmdline.AliasFlag(cmd.Flags(), "revoke", "end")
 	return cmd
 }
 

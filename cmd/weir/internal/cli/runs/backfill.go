@@ -90,17 +90,9 @@ func (opts *backfillOptions) run(ctx context.Context, cmd *cobra.Command, client
 		return opts.follow(ctx, out, client, name, 0)
 	}
 	request := &weirv1.StartBackfillRequest{
-		Name: name, From: opts.from, To: opts.to, Concurrency: opts.concurrency, Rerun: opts.rerun, Outdated: opts.outdated, DryRun: true,
+		Name: name, From: opts.from, To: opts.to, Concurrency: opts.concurrency, Rerun: opts.rerun, Outdated: opts.outdated,
+		RequestId: cmdline.NewRequestID(), DryRun: opts.dryRun,
 	}
-	if opts.outdated { // Check support with a dry run: an older release would ignore the field and run other intervals.
-		if plan, err := client.StartBackfill(ctx, request); err != nil {
-			return err
-		} else if !plan.Backfill.GetOutdated() {
-			return exitcode.Usagef("--outdated: the cluster does not support it; upgrade the coordinators")
-		}
-	}
-	request.RequestId = cmdline.NewRequestID()
-	request.DryRun = opts.dryRun
 	response, err := client.StartBackfill(ctx, request)
 	if err != nil {
 		return err

@@ -3,7 +3,6 @@ package runs
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -56,9 +55,6 @@ func rewindTo(ctx context.Context, cmd *cobra.Command, remote remoteStep, spec *
 	in, err := awaitInspection(ctx, cmd, remote.client, replay)
 	if err != nil {
 		return err
-	}
-	if in.Snapshot == "" {
-		return errors.New("the cluster runs an older release that cannot provide the inputs of a training step; upgrade it")
 	}
 	at.Snapshot = cas.Ref{Digest: in.Snapshot, Bytes: in.SnapshotBytes}
 	at.Replicas = config.Replicas

@@ -178,8 +178,6 @@ func printLargeComparison(w io.Writer, c *weirv1.CompareRunsResponse) error {
 			order = append(order, uint32(i))
 		}
 		rest = "more"
-	case len(order) == 0: // Coordinators of earlier releases send no ranking.
-		order = summary.Rank(metric)
 	}
 	settings := c.GetSettings()[:min(len(c.GetSettings()), maxColumns)]
 	rows = [][]string{{"RUN", strings.ToUpper(metric.GetName()[strings.LastIndexByte(metric.GetName(), '.')+1:])}}

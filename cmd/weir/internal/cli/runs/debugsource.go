@@ -2,7 +2,6 @@ package runs
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -28,9 +27,7 @@ const announcedBytes = 16 << 20
 // readSpec returns the spec of a step. before is as in ReadStepRequest.
 func (r remoteStep) readSpec(ctx context.Context, before uint64) (*weirv1.TaskSpec, error) {
 	content, err := r.read(ctx, &weirv1.ReadStepRequest{Before: before})
-	if status.Code(err) == codes.Unimplemented {
-		return nil, errors.New("the coordinators run an older release that cannot provide the files of a step; upgrade them")
-	} else if err != nil {
+	if err != nil {
 		return nil, err
 	}
 	spec := new(weirv1.TaskSpec)

@@ -11,9 +11,6 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
 	"github.com/weir-ml/weir/coordinator/runs/filter"
@@ -255,14 +252,7 @@ func printSlices(w io.Writer, step *weirv1.Step) {
 // and suggested next steps.
 func PrintExplanation(ctx context.Context, client weirv1.ControlClient, w io.Writer, run *weirv1.Run) error {
 	explanation, err := client.ExplainRun(ctx, &weirv1.ExplainRunRequest{Run: run.GetId()})
-	switch status.Code(err) {
-	case codes.Unimplemented, codes.PermissionDenied: // from coordinators of an earlier release
-		if run.GetFailure() != nil {
-			return output.Printf(w, "\n%s failed: %s\n", run.GetFailure().GetStep(), run.GetFailure().GetMessage())
-		}
-		return nil
-	case codes.OK:
-	default:
+	if err != nil {
 		return err
 	}
 	if run.GetEndedAt() == nil {

@@ -13,7 +13,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/run/loops"
 	"github.com/weir-ml/weir/internal/run/runview"
@@ -32,8 +31,7 @@ const (
 // checkFaultsFired fails for a run that has succeeded without one of its planned kills, because its result then looks like
 // a recovery. The run itself stays successful, and keeps its models.
 func checkFaultsFired(ctx context.Context, control weirv1.ControlClient, run *weirv1.Run) error {
-	recordsFaults := rules.Rule(run.GetLogFormat()) >= max(rules.Experiments, rules.UnfiredFaults) &&
-		edition.Edition(run.GetEdition()).Has(edition.AuditedScripts)
+	recordsFaults := rules.Rule(run.GetLogFormat()) >= max(rules.Experiments, rules.UnfiredFaults)
 	if run.GetState() != weirv1.RunState_RUN_STATE_SUCCEEDED || !recordsFaults {
 		return nil
 	}

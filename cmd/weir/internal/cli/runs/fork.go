@@ -14,7 +14,6 @@ import (
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/transfer"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/run/explain"
 	"github.com/weir-ml/weir/internal/run/runview"
@@ -155,13 +154,12 @@ func (opts *forkOptions) run(ctx context.Context, cmd *cobra.Command, client wei
 	return watchToEnd(ctx, cmd, client, run.GetId())
 }
 
-// checkParent refuses the options that the parent cannot have. A coordinator of an earlier release would ignore them.
+// checkParent refuses the options that the parent cannot have.
 func (opts *forkOptions) checkParent(parent *weirv1.Run) error {
-	hasScript := slices.ContainsFunc(parent.GetSteps(), (*weirv1.Step).GetReproducible)
 	switch {
-	case hasScript && edition.Edition(parent.GetEdition()).Has(edition.RevisedScripts):
+	case slices.ContainsFunc(parent.GetSteps(), (*weirv1.Step).GetReproducible):
 	case opts.code != "" || len(opts.request.Arguments) > 0 || opts.request.AcceptChanges:
-		return exitcode.Usagef("run %d cannot continue with new code or arguments, because it has no reproducible script of release 1.2.0 or later; "+
+		return exitcode.Usagef("run %d cannot continue with new code or arguments, because it has no reproducible script; "+
 			"use 'weir submit FILE --from-run %[1]d'", parent.GetNumber())
 	case opts.request.AtEnd:
 		return exitcode.Usagef("--at is missing; give the last training step to keep, such as --at 100")

@@ -2,7 +2,6 @@ package runs
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -137,16 +136,6 @@ func findRuns(ctx context.Context, client weirv1.ControlClient, request *weirv1.
 		response, err := client.ListRuns(ctx, request)
 		if err != nil {
 			return list, err
-		}
-		if len(response.GetSummaries()) == 0 && len(response.GetRuns()) > 0 { // The first release has no summaries.
-			if request.Filter != "" {
-				return list, errors.New("the coordinators run an older release that cannot filter or sort runs; upgrade them")
-			}
-			for _, run := range response.GetRuns() {
-				list.runs = append(list.runs, summary.Of(run))
-			}
-			list.full = response.GetRuns()
-			return list, nil
 		}
 		list.runs = append(list.runs, response.GetSummaries()...)
 		list.full = append(list.full, response.GetRuns()...)

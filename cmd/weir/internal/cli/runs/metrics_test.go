@@ -45,13 +45,11 @@ func TestSparklineOfAConstantIsFlat(t *testing.T) {
 type storedSeries struct {
 	weirv1.ControlClient
 	series *series.Series
-	// isOld ignores ListPointsRequest.outline, as an earlier release does.
-	isOld bool
 }
 
 func (s storedSeries) ListPoints(_ context.Context, request *weirv1.ListPointsRequest, _ ...grpc.CallOption) (*weirv1.ListPointsResponse, error) {
 	page, more := s.series.Points(request.After+1, 100)
-	if request.Outline && !s.isOld {
+	if request.Outline {
 		page, more = s.series.Outline(50), false
 	}
 	response := &weirv1.ListPointsResponse{Step: "train", Over: true, More: more}
@@ -68,23 +66,21 @@ func TestLongSeriesIsExportedWholeAndPlottedWithItsSpike(t *testing.T) {
 	}
 	loss.Values[776] = 9
 	stored := series.FromColumns(map[string]series.Column{"loss": loss, "score": {Steps: []uint64{999}, Times: []int64{0}, Values: []float64{5}}})
-	for _, isOld := range []bool{false, true} {
-		show := func(opts metricsOptions) string {
-			var out strings.Builder
-			if err := opts.print(t.Context(), storedSeries{series: stored, isOld: isOld}, "1", &out); err != nil {
-				t.Fatal(err)
-			}
-			return out.String()
+	show := func(opts metricsOptions) string {
+		var out strings.Builder
+		if err := opts.print(t.Context(), storedSeries{series: stored}, "1", &out); err != nil {
+			t.Fatal(err)
 		}
-		if text := show(metricsOptions{format: "csv"}); strings.Count(text, "\n") != 1001 || !strings.HasSuffix(text, "999,,1,5\n1000,,1,\n") {
-			t.Errorf("the CSV has %d lines, and ends with %q", strings.Count(text, "\n"), text[len(text)-30:])
-		}
-		var points []map[string]float64
-		if err := json.Unmarshal([]byte(show(metricsOptions{format: "json"})), &points); err != nil || len(points) != 1000 {
-			t.Errorf("the JSON has %d points: %v", len(points), err)
-		}
-		if text := show(metricsOptions{format: "text", metrics: []string{"loss"}}); !strings.Contains(text, "\n9 │⠀") {
-			t.Errorf("the plot does not reach the spike:\n%s", text)
-		}
+		return out.String()
+	}
+	if text := show(metricsOptions{format: "csv"}); strings.Count(text, "\n") != 1001 || !strings.HasSuffix(text, "999,,1,5\n1000,,1,\n") {
+		t.Errorf("the CSV has %d lines, and ends with %q", strings.Count(text, "\n"), text[len(text)-30:])
+	}
+	var points []map[string]float64
+	if err := json.Unmarshal([]byte(show(metricsOptions{format: "json"})), &points); err != nil || len(points) != 1000 {
+		t.Errorf("the JSON has %d points: %v", len(points), err)
+	}
+	if text := show(metricsOptions{format: "text", metrics: []string{"loss"}}); !strings.Contains(text, "\n9 │⠀") {
+		t.Errorf("the plot does not reach the spike:\n%s", text)
 	}
 }

@@ -284,7 +284,7 @@ func (opts *evaluateOptions) run(ctx context.Context, cmd *cobra.Command, contro
 	}
 	response, err := control.SubmitRun(ctx, submission.Request)
 	if err != nil {
-		return client.Refusal(ctx, control, err)
+		return err
 	}
 	output.Warnings(status, response.GetWarnings())
 	if err := printSubmitted(status, response.GetRun(), true); err != nil {

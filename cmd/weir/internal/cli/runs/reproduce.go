@@ -9,7 +9,6 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/spf13/cobra"
 	"google.golang.org/grpc/codes"
@@ -18,7 +17,6 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/run/loops"
@@ -230,51 +228,34 @@ func recordedResults(ctx context.Context, client weirv1.ControlClient, prefix, o
 // reportedResults pairs the last values of the metrics that a command has reported in two runs.
 func reportedResults(ctx context.Context, client weirv1.ControlClient, prefix string, runs [2]*weirv1.Run, name string) (_ []result, err error) {
 	var values [2]map[string]float64
-	var steps [2]map[string]uint64
 	original := runview.Step(runs[0], name)
 	for i, run := range runs {
-		if values[i], steps[i], err = lastValues(ctx, client, run.GetId(), name); err != nil {
+		if values[i], err = lastValues(ctx, client, run.GetId(), name); err != nil {
 			return nil, err
 		}
 		for metric, value := range runview.Step(run, name).GetMetrics() { // A curve has only the first value of its last step.
-			if _, hasCurve := values[i][metric]; hasCurve && edition.Edition(runs[0].GetEdition()).Has(edition.CapturedMetrics) {
+			if _, hasCurve := values[i][metric]; hasCurve {
 				values[i][metric] = value
 			}
 		}
 	}
-	results := pairMetrics(prefix, values, original.GetReusedFrom() != "")
-	if !edition.Edition(runs[0].GetEdition()).Has(edition.CapturedMetrics) {
-		exemptNewlyCaptured(results, prefix, steps)
-	}
-	return results, nil
+	return pairMetrics(prefix, values, original.GetReusedFrom() != ""), nil
 }
 
-// exemptNewlyCaptured exempts the metrics that the original lacks, or that the reproduction has at a later training step.
-func exemptNewlyCaptured(results []result, prefix string, steps [2]map[string]uint64) {
-	for i, r := range results {
-		metric := strings.TrimPrefix(r.name, prefix)
-		if r.differs && (r.first == "" || steps[1][metric] > steps[0][metric]) {
-			results[i].exemption = "an earlier release captured less"
-		}
-	}
-}
-
-// lastValues returns the last value of each metric that a step has reported, and its training step.
-func lastValues(ctx context.Context, client weirv1.ControlClient, run, step string) (map[string]float64, map[string]uint64, error) {
-	values, steps := make(map[string]float64), make(map[string]uint64)
+// lastValues returns the last value of each metric that a step has reported.
+func lastValues(ctx context.Context, client weirv1.ControlClient, run, step string) (map[string]float64, error) {
+	values := make(map[string]float64)
 	for request := (&weirv1.ListPointsRequest{Run: run, Step: step, Outline: true}); ; {
 		response, err := client.ListPoints(ctx, request)
 		if err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 		for _, point := range response.GetPoints() {
-			for name, value := range point.GetValues() {
-				values[name], steps[name] = value, point.GetStep()
-			}
+			maps.Copy(values, point.GetValues())
 			request.After = point.GetStep()
 		}
 		if !response.GetMore() {
-			return values, steps, nil
+			return values, nil
 		}
 	}
 }

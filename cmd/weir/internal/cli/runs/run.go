@@ -105,9 +105,8 @@ func cancelRuns(ctx context.Context, cmd *cobra.Command, client weirv1.ControlCl
 func newRunRetryCommand() *cobra.Command {
 	var opts retryOptions
 	cmd := &cobra.Command{
-		Use:     "retry [RUN]",
-		Aliases: []string{"resume"},
-		Short:   "Resume a failed or cancelled run",
+		Use:   "retry [RUN]",
+		Short: "Resume a failed or cancelled run",
 		Long: `Resume a failed or cancelled run. Steps that succeeded keep their outputs, and all other
 steps run again. A training job resumes from its last checkpoint, and a loop reruns only the
 items that did not succeed. In a successful run, the items that max_failures tolerated run again.
@@ -197,8 +196,8 @@ func (opts *retryOptions) retry(
 	dryRun := proto.CloneOf(request)
 	dryRun.DryRun = true
 	response, err := control.RetryRun(ctx, dryRun)
-	if err != nil || response.GetRun() != nil { // An earlier release has no dry run, and has retried the run.
-		return response, err
+	if err != nil {
+		return nil, err
 	}
 	stderr := cmd.ErrOrStderr()
 	output.Warnings(stderr, response.GetWarnings())
@@ -349,9 +348,7 @@ func removeRun(ctx context.Context, out io.Writer, client weirv1.ControlClient, 
 	// Refer to the run by number: the audit log records the name as given, and users search it by run number.
 	name := strconv.FormatUint(number, 10)
 	response, err := client.RemoveRun(ctx, &weirv1.RemoveRunRequest{RequestId: cmdline.NewRequestID(), Run: name})
-	if status.Code(err) == codes.Unimplemented {
-		return nil, errors.New("the coordinators run an older release that cannot delete runs; upgrade them")
-	} else if err != nil {
+	if err != nil {
 		return nil, err
 	}
 	children := ""

@@ -89,8 +89,7 @@ func (opts *showOptions) run(ctx context.Context, cmd *cobra.Command, client wei
 		}
 		printGoodput(w, run)
 		printReplays(w, run)
-		// Ignore errors: an earlier release does not aggregate the stored usage records, and the rest of the output is
-		// useful without them.
+		// Ignore errors: the rest of the output is useful without the usage.
 		measured, _ := client.GetRunUsage(ctx, &weirv1.GetRunUsageRequest{Run: run.GetId(), Limit: maxUsageProcesses})
 		printUsage(w, run, measured)
 		printProvenance(w, run, cmdline.IsVerbose(cmd))

@@ -130,7 +130,6 @@ exits with 1, and the run keeps its outputs. To inject many faults, use 'weir dr
 	flags.StringVar(&opts.time, "time", "", "logical time of the run: a `date` or time in the zone of the cron trigger (default: now, or that of --from-run)")
 	flags.BoolVar(&opts.noCache, "fresh", false, "bypass the step cache and run every step")
 	flags.StringVar(&opts.fromRun, "from-run", "", "reuse the results of this `run` for all steps that have not changed")
-	cmdline.AliasFlag(flags, "from-run", "like")
 	flags.BoolVar(&opts.dryRun, "dry-run", false, "print the steps with all their settings, without starting a run")
 	output.AddFlag(cmd, &opts.format)
 	return cmd
@@ -200,7 +199,7 @@ func (opts *submitOptions) run(cmd *cobra.Command, args []string) error {
 		}
 		response, err := control.SubmitRun(ctx, request)
 		if err != nil {
-			return client.Refusal(ctx, control, err)
+			return err
 		}
 		output.Warnings(cmd.ErrOrStderr(), response.GetWarnings())
 		run, out := response.GetRun(), cmd.OutOrStdout()

@@ -126,8 +126,7 @@ func findEndpoints(ctx context.Context, client weirv1.ControlClient, deployment 
 	return found, nil
 }
 
-// findGateways returns the addresses of the connected nodes' gateways, which serve all models. Clusters of the first
-// release have none.
+// findGateways returns the addresses of the connected nodes' gateways, which serve all models.
 func findGateways(ctx context.Context, client weirv1.ControlClient) (addresses []string, authRequired bool, err error) {
 	response, err := client.ListNodes(ctx, &weirv1.ListNodesRequest{})
 	if err != nil {

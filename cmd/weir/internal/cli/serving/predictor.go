@@ -173,7 +173,7 @@ func (p *predictor) columns() []string {
 			names = append(names, input.Name)
 		case len(columns) == input.width():
 			names = append(names, columns...)
-		default: // No column names: an imported model, or a replica of the first release.
+		default: // An imported model may have no column names.
 			for j := range input.width() {
 				names = append(names, fmt.Sprintf("%s[%d]", input.Name, j))
 			}

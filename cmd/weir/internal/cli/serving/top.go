@@ -102,7 +102,7 @@ func (t *topItems) add(code int, content []byte, sent, records int) error {
 	scores := p.Outputs["score"]
 	origins := p.Outputs["record"]
 	if _, ok := p.Outputs["record"]; !ok || len(names) != len(origins) || len(scores) != len(origins) {
-		return fmt.Errorf("%s: the serving process ignored --top; upgrade its node", p.Model)
+		return fmt.Errorf("%s: the response to --top is malformed", p.Model)
 	}
 	for i := range origins {
 		var item topItem

@@ -38,9 +38,7 @@ func currentTicket() (launch.Ticket, bool) {
 
 // withTicket connects to the coordinators with a job's ticket, as the job's owner, and calls f.
 func withTicket(ctx context.Context, ticket launch.Ticket, f func(ctx context.Context, client weirv1.ControlClient) error) error {
-	cfg := control.Config{
-		Addresses: ticket.Coordinators, Token: ticket.Token, Keys: pki.NewKeyring(nil, nil), AllowPlaintext: func() bool { return ticket.Authority == "" },
-	}
+	cfg := control.Config{Addresses: ticket.Coordinators, Token: ticket.Token, Keys: pki.NewKeyring(nil, nil)}
 	if ticket.Authority != "" {
 		pins, err := pki.ParsePins(ticket.Authority)
 		if err != nil {
