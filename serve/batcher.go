@@ -8,7 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve/internal/queue"
 	"github.com/weir-ml/weir/serve/protocol"
 )
@@ -47,8 +46,8 @@ type job struct {
 	item
 	ctx      context.Context
 	model    servable
-	request  *mux.Request
-	response *mux.Answer
+	request  *protocol.Request
+	response *protocol.Answer
 	err      error
 	times    timings
 	// memory is the estimated number of bytes that the job needs in addition to its body.
@@ -71,7 +70,7 @@ type job struct {
 var jobPool = sync.Pool{New: func() any { return &job{ready: make(chan []*item, 1)} }}
 
 // newJob returns a job from the pool. The caller must call release.
-func newJob(ctx context.Context, s servable, r *mux.Request) *job {
+func newJob(ctx context.Context, s servable, r *protocol.Request) *job {
 	j := jobPool.Get().(*job)
 	j.ctx = ctx
 	j.model = s
@@ -194,7 +193,7 @@ func (b *batcher) do(j *job) error {
 
 // uncompressedSize estimates the decompressed size of a request's body, capped at limit. A gzip stream ends with that
 // size (RFC 1952).
-func uncompressedSize(r *mux.Request, limit int) int64 {
+func uncompressedSize(r *protocol.Request, limit int) int64 {
 	n := len(r.Body)
 	switch strings.ToLower(r.Header.ContentEncoding) {
 	case "", "identity":

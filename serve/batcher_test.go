@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/runtime/imported"
-	"github.com/weir-ml/weir/internal/serve/mux"
+	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // slowEngine sleeps for as many milliseconds as a request's width.
@@ -250,7 +250,7 @@ func TestUncompressedSizeEstimate(t *testing.T) {
 		t.Fatal(err)
 	}
 	for encoding, want := range map[string]int64{"": int64(body.Len()), "GZIP": 1 << 20, "deflate": int64(assumedCompressionRatio * body.Len())} {
-		r := &mux.Request{Body: body.Bytes(), Header: mux.Header{ContentEncoding: encoding}}
+		r := &protocol.Request{Body: body.Bytes(), Header: protocol.Header{ContentEncoding: encoding}}
 		if got := uncompressedSize(r, maxTestBytes); got != want {
 			t.Errorf("%q: %d bytes, want %d", encoding, got, want)
 		}

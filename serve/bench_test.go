@@ -11,7 +11,6 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/kernel/raw"
-	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/serve/protocol"
 )
@@ -40,9 +39,9 @@ func BenchmarkAnswer(b *testing.B) {
 		text := strings.ReplaceAll(strings.Trim(fmt.Sprint(values), "[]"), " ", ",")
 		asJSON := fmt.Appendf(nil, `{"inputs":[{"name":"features","shape":[1,%d],"datatype":"FP32","data":[%s]}]}`, c.features, text)
 		head := fmt.Appendf(nil, `{"inputs":[{"name":"features","shape":[1,%d],"datatype":"FP32","parameters":{"binary_data_size":%d}}]}`, c.features, 4*c.features)
-		for encoding, r := range map[string]mux.Request{
-			"json":   {Body: asJSON, Header: mux.Header{JSONBytes: -1}},
-			"binary": {Body: append(head, raw.Bytes(values)...), Header: mux.Header{JSONBytes: len(head)}},
+		for encoding, r := range map[string]protocol.Request{
+			"json":   {Body: asJSON, Header: protocol.Header{JSONBytes: -1}},
+			"binary": {Body: append(head, raw.Bytes(values)...), Header: protocol.Header{JSONBytes: len(head)}},
 		} {
 			r.Deployment, r.Method, r.Path = name, http.MethodPost, protocol.PathInfer
 			r.Version = &weirv1.ServedVersion{Version: 1, Prefix: "models/" + name}

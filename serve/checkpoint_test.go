@@ -12,8 +12,8 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/kernel"
-	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve"
+	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // commit stores a checkpoint of training job "RUN/train" in run 17. The model predicts the class winner.
@@ -64,8 +64,8 @@ func TestCheckpointIsServedByName(t *testing.T) {
 		if strings.HasSuffix(c.point, "500") {
 			version.Version = 500
 		}
-		a := p.Answer(t.Context(), &mux.Request{
-			Deployment: c.name, Version: version, Method: http.MethodPost, Path: "infer", Header: mux.Header{JSONBytes: -1}, Body: []byte(oneRecord),
+		a := p.Answer(t.Context(), &protocol.Request{
+			Deployment: c.name, Version: version, Method: http.MethodPost, Path: "infer", Header: protocol.Header{JSONBytes: -1}, Body: []byte(oneRecord),
 		})
 		if a.Code != c.code || !strings.Contains(string(a.Body), c.want) {
 			t.Errorf("%s@%s: %d %s, want %d with %s", c.name, c.point, a.Code, a.Body, c.code, c.want)

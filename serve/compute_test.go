@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/serve/protocol"
 )
@@ -68,8 +67,8 @@ func newDeepModel(t *testing.T) servable {
 // newV1Job returns a job for a V1 protocol request with the given instances.
 func newV1Job(t *testing.T, s servable, rows ...string) *job {
 	body := fmt.Sprintf(`{"instances":[%s]}`, strings.Join(rows, ","))
-	j := newJob(t.Context(), s, &mux.Request{
-		Deployment: s.name, Version: s.version, Method: http.MethodPost, Path: protocol.PathPredictV1, Body: []byte(body), Header: mux.Header{JSONBytes: -1},
+	j := newJob(t.Context(), s, &protocol.Request{
+		Deployment: s.name, Version: s.version, Method: http.MethodPost, Path: protocol.PathPredictV1, Body: []byte(body), Header: protocol.Header{JSONBytes: -1},
 	})
 	j.Value = j
 	return j

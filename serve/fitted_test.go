@@ -17,7 +17,6 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/runtime/imported"
-	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/serve/protocol"
 	"github.com/weir-ml/weir/test/python"
@@ -109,8 +108,8 @@ func checkRequests(t *testing.T, s servable, requests [][]fittedCase) {
 		for _, c := range cases {
 			records = append(records, c.Record)
 		}
-		j := newJob(t.Context(), s, &mux.Request{
-			Deployment: s.name, Version: s.version, Method: http.MethodPost, Path: protocol.PathPredictV1, Header: mux.Header{JSONBytes: -1},
+		j := newJob(t.Context(), s, &protocol.Request{
+			Deployment: s.name, Version: s.version, Method: http.MethodPost, Path: protocol.PathPredictV1, Header: protocol.Header{JSONBytes: -1},
 			Body: slices.Concat([]byte(`{"instances":[`), bytes.Join(records, []byte(",")), []byte("]}")),
 		})
 		j.Value = j

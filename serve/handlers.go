@@ -9,13 +9,12 @@ import (
 
 	inferencev2 "github.com/weir-ml/weir/api/inference/v2"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve/internal/apidoc"
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // handle dispatches a request by its path.
-func (p *Process) handle(ctx context.Context, r *mux.Request) (*mux.Answer, error) {
+func (p *Process) handle(ctx context.Context, r *protocol.Request) (*protocol.Answer, error) {
 	if r.Protocol == protocol.Lookup {
 		return p.lookup(ctx, r)
 	}
@@ -54,7 +53,7 @@ func (p *Process) handle(ctx context.Context, r *mux.Request) (*mux.Answer, erro
 		return nil, err
 	}
 	defer p.close(s)
-	if r.Protocol == mux.HTTP && (r.Path == protocol.PathOpenAPI || r.Path == protocol.PathDocs) {
+	if r.Protocol == protocol.HTTP && (r.Path == protocol.PathOpenAPI || r.Path == protocol.PathDocs) {
 		return document(s, r)
 	}
 	names := []string{}
@@ -71,7 +70,7 @@ func (p *Process) handle(ctx context.Context, r *mux.Request) (*mux.Answer, erro
 }
 
 // document responds with the OpenAPI document of a version's plain JSON endpoint, or with its HTML page.
-func document(s servable, r *mux.Request) (*mux.Answer, error) {
+func document(s servable, r *protocol.Request) (*protocol.Answer, error) {
 	endpoint := apidoc.Endpoint{
 		Name: r.Deployment, Version: r.Version.GetVersion(), Signature: s.protocol.Signature(),
 		Catalog: s.protocol.CatalogInput(), Explains: s.explainer != nil,
@@ -86,7 +85,7 @@ func document(s servable, r *mux.Request) (*mux.Answer, error) {
 		return protocol.JSONResponse(endpoint.OpenAPI()), nil
 	}
 	page, err := endpoint.Page()
-	return &mux.Answer{Code: http.StatusOK, Header: mux.Header{ContentType: "text/html; charset=utf-8", JSONBytes: -1}, Body: page}, err
+	return &protocol.Answer{Code: http.StatusOK, Header: protocol.Header{ContentType: "text/html; charset=utf-8", JSONBytes: -1}, Body: page}, err
 }
 
 type modelReady struct {
@@ -95,7 +94,7 @@ type modelReady struct {
 }
 
 // handleNotFound responds to a request for a version that this process cannot serve.
-func (p *Process) handleNotFound(r *mux.Request, err error) (*mux.Answer, error) {
+func (p *Process) handleNotFound(r *protocol.Request, err error) (*protocol.Answer, error) {
 	if r.IsPrediction() {
 		p.metrics.notFound.count(codeOf(err))
 	}
@@ -106,7 +105,7 @@ func (p *Process) handleNotFound(r *mux.Request, err error) (*mux.Answer, error)
 }
 
 // handleServer handles requests that name no model, such as health checks.
-func (p *Process) handleServer(r *mux.Request) (*mux.Answer, error) {
+func (p *Process) handleServer(r *protocol.Request) (*protocol.Answer, error) {
 	if r.Path == "models/stats" || r.Path == "ModelStatistics" {
 		return p.handleStatistics(r, p.index.all())
 	}

@@ -97,7 +97,7 @@ func (p *Process) ready() error {
 }
 
 // open returns the requested version, loading it if necessary. The caller must pass the result to close.
-func (p *Process) open(ctx context.Context, r *mux.Request) (servable, error) {
+func (p *Process) open(ctx context.Context, r *protocol.Request) (servable, error) {
 	v, err := p.acquire(ctx, r.Version)
 	if err != nil {
 		return servable{}, wrapLoading(r.Version, err)
@@ -132,8 +132,8 @@ func (p *Process) close(s servable) { p.cache.release(s.cacheEntry) }
 
 // Answer handles a request and returns the response. Rejections that can be retried on another process are marked
 // Untouched.
-func (p *Process) Answer(ctx context.Context, r *mux.Request) *mux.Answer {
-	var response *mux.Answer
+func (p *Process) Answer(ctx context.Context, r *protocol.Request) *protocol.Answer {
+	var response *protocol.Answer
 	var err error = protocol.ErrOverloaded
 	if !r.Shadow || p.batcher.isIdle() {
 		response, err = p.handle(ctx, r)
@@ -148,7 +148,7 @@ func (p *Process) Answer(ctx context.Context, r *mux.Request) *mux.Answer {
 
 // shed rejects a direct client's large request from its headers if the queue has no capacity for it. It implements
 // front.Config.Shed.
-func (p *Process) shed(r *mux.Request, size int64) *mux.Answer {
+func (p *Process) shed(r *protocol.Request, size int64) *protocol.Answer {
 	version, _, err := p.index.find(r.Deployment, r.Named)
 	if err != nil {
 		return nil
@@ -164,7 +164,7 @@ func (p *Process) shed(r *mux.Request, size int64) *mux.Answer {
 }
 
 // infer handles a prediction request.
-func (p *Process) infer(ctx context.Context, r *mux.Request) (*mux.Answer, error) {
+func (p *Process) infer(ctx context.Context, r *protocol.Request) (*protocol.Answer, error) {
 	arrivedAt := time.Now()
 	if len(r.Body) > smallBytes { // Small requests neither run nor queue for long, so they skip the timer.
 		var cancel context.CancelFunc
@@ -225,7 +225,7 @@ func (p *Process) notifyBlocked(v *cacheEntry) {
 }
 
 // errorResponse converts an error to a response. Internal errors are logged and hidden from the client.
-func (p *Process) errorResponse(r *mux.Request, err error) *mux.Answer {
+func (p *Process) errorResponse(r *protocol.Request, err error) *protocol.Answer {
 	if refusal, ok := errors.AsType[*refusalError](err); ok {
 		return mux.NoCapacity(refusal.Error(), uint64(refusal.bytes))
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/internal/serve/route"
 	"github.com/weir-ml/weir/serve"
+	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // The data loader can read the request log like any other table.
@@ -30,9 +31,9 @@ func TestRequestLogIsReadableAsTable(t *testing.T) {
 			`{"instances":[{"delay":1.5,"origin":"ORD","date":"2001-01-14 21:55"},{"delay":-2,"origin":"Łódź, PL","date":"2001-01-14 05:00"}]}`,
 			`{"instances":[{"delay":99,"origin":"JFK","date":""}]}`, `{"instances":[{"delay":3,"origin":"","date":""}]}`,
 		}[i]
-		response, err := client.Answer(t.Context(), &mux.Request{
+		response, err := client.Answer(t.Context(), &protocol.Request{
 			Deployment: "flights", Version: version, Method: "POST", Path: ":predict", Body: []byte(body), Keep: keep, Prediction: "token", RequestID: "r" + strconv.Itoa(i),
-			Header: mux.Header{JSONBytes: -1},
+			Header: protocol.Header{JSONBytes: -1},
 		})
 		if err != nil || response.Code != 200 {
 			t.Fatalf("%v, %+v", err, response)

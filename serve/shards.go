@@ -10,7 +10,6 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/runtime/program"
-	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/internal/serve/rowserver"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/model"
@@ -192,7 +191,7 @@ func (p *Process) acquire(ctx context.Context, version *weirv1.ServedVersion) (*
 
 // lookup returns embedding rows to another process. It does not take a batcher slot, because every slot may be held by a
 // request that is itself waiting for a lookup.
-func (p *Process) lookup(ctx context.Context, r *mux.Request) (*mux.Answer, error) {
+func (p *Process) lookup(ctx context.Context, r *protocol.Request) (*protocol.Answer, error) {
 	v, err := p.acquire(ctx, r.Version)
 	if err != nil {
 		return nil, wrapLoading(r.Version, err)

@@ -8,7 +8,6 @@ import (
 
 	inferencev2 "github.com/weir-ml/weir/api/inference/v2"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
@@ -54,14 +53,14 @@ func (p *Process) statisticsOf(deployment string, version *weirv1.ServedVersion)
 }
 
 // handleStatistics responds with the statistics of the given versions, which are keyed by deployment.
-func (p *Process) handleStatistics(r *mux.Request, versions map[string][]*weirv1.ServedVersion) (*mux.Answer, error) {
+func (p *Process) handleStatistics(r *protocol.Request, versions map[string][]*weirv1.ServedVersion) (*protocol.Answer, error) {
 	all := []statistics{}
 	for _, deployment := range slices.Sorted(maps.Keys(versions)) {
 		for _, v := range versions[deployment] {
 			all = append(all, p.statisticsOf(deployment, v))
 		}
 	}
-	if r.Protocol == mux.HTTP {
+	if r.Protocol == protocol.HTTP {
 		if rejection := r.CheckMethod("GET"); rejection != nil {
 			return rejection, nil
 		}

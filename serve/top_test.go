@@ -15,7 +15,6 @@ import (
 	inferencev2 "github.com/weir-ml/weir/api/inference/v2"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/serve/protocol"
 )
@@ -69,8 +68,8 @@ func newShop(tb testing.TB, spec model.Spec, categories ...string) servable {
 }
 
 func newRequestJob(tb testing.TB, s servable, path, body string) *job {
-	j := newJob(tb.Context(), s, &mux.Request{
-		Deployment: s.name, Version: s.version, Method: http.MethodPost, Path: path, Body: []byte(body), Header: mux.Header{JSONBytes: -1},
+	j := newJob(tb.Context(), s, &protocol.Request{
+		Deployment: s.name, Version: s.version, Method: http.MethodPost, Path: path, Body: []byte(body), Header: protocol.Header{JSONBytes: -1},
 	})
 	j.Value = j
 	return j

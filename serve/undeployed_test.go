@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/weir-ml/weir/internal/serve/mux"
+	"github.com/weir-ml/weir/serve/protocol"
 )
 
 func TestUndeployedVersionEvictsNoDeployedOne(t *testing.T) {
@@ -26,7 +27,7 @@ func TestUndeployedVersionEvictsNoDeployedOne(t *testing.T) {
 
 		undeployed := proto.CloneOf(versions[1])
 		undeployed.Undeployed = true
-		request := &mux.Request{Deployment: "shapes", Version: undeployed}
+		request := &protocol.Request{Deployment: "shapes", Version: undeployed}
 		_, err = p.open(t.Context(), request)
 		if err == nil || p.cache.find(versions[0]) == nil {
 			t.Fatal("the deployed version was evicted")

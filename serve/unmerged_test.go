@@ -19,7 +19,6 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/model/onnxpb"
 	"github.com/weir-ml/weir/internal/runtime/imported"
-	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/serve/protocol"
@@ -58,8 +57,8 @@ func TestRequestsToACoupledModelAreNotMerged(t *testing.T) {
 	s := servable{cacheEntry: &cacheEntry{loadedModel: newImported(m, "")}, name: "m", version: version, stats: new(versionStats)}
 	var batch []*item
 	for range 2 {
-		j := newJob(t.Context(), s, &mux.Request{
-			Deployment: s.name, Version: version, Method: http.MethodPost, Path: protocol.PathPredictV1, Header: mux.Header{JSONBytes: -1},
+		j := newJob(t.Context(), s, &protocol.Request{
+			Deployment: s.name, Version: version, Method: http.MethodPost, Path: protocol.PathPredictV1, Header: protocol.Header{JSONBytes: -1},
 			Body: []byte(`{"instances":[3,3]}`),
 		})
 		j.Value = j
@@ -107,8 +106,8 @@ func TestMergedRequestIsUnaffectedByItsNeighbor(t *testing.T) {
 	for _, neighbor := range []string{"null", "-1"} {
 		var batch []*item
 		for _, value := range []string{"2.5", neighbor} {
-			j := newJob(t.Context(), s, &mux.Request{
-				Deployment: s.name, Version: version, Method: http.MethodPost, Path: protocol.PathPredictV1, Header: mux.Header{JSONBytes: -1},
+			j := newJob(t.Context(), s, &protocol.Request{
+				Deployment: s.name, Version: version, Method: http.MethodPost, Path: protocol.PathPredictV1, Header: protocol.Header{JSONBytes: -1},
 				Body: []byte(`{"instances":[` + value + `]}`),
 			})
 			j.Value = j

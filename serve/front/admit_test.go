@@ -17,6 +17,7 @@ import (
 	"github.com/weir-ml/weir/internal/serve/auth"
 	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve/front"
+	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // remoteListener makes every connection appear to come from another machine.
@@ -117,7 +118,7 @@ func TestCallersFromOtherMachines(t *testing.T) {
 	for secret, ok := range map[string]bool{"gate": true, "": false} {
 		gateway := mux.NewClient(mux.ClientConfig{Address: address, Certificate: digest, Secret: func() string { return secret }, Dial: dial})
 		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
-		_, err := gateway.Answer(ctx, &mux.Request{Deployment: "digits", Path: "infer"})
+		_, err := gateway.Answer(ctx, &protocol.Request{Deployment: "digits", Path: "infer"})
 		cancel()
 		if (err == nil) != ok {
 			t.Errorf("a gateway with the secret %q: %v", secret, err)
@@ -134,7 +135,7 @@ func TestTLSDisconnectCancelsRequest(t *testing.T) {
 	}
 	started, canceled := make(chan struct{}), make(chan struct{})
 	address, _ := start(t, front.Config{
-		Handler: handler(func(ctx context.Context, r *mux.Request) *mux.Answer {
+		Handler: handler(func(ctx context.Context, r *protocol.Request) *protocol.Answer {
 			close(started)
 			<-ctx.Done()
 			close(canceled)

@@ -16,6 +16,7 @@ import (
 	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/internal/serve/requestid"
 	"github.com/weir-ml/weir/internal/wait/backoff"
+	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // This file is the fast path for simple HTTP/1.1 requests (X7), for which net/http takes several times as long as the
@@ -51,9 +52,9 @@ type fastConn struct {
 	// rawHead caches the last request head. Clients often repeat it, and then head, request and rejection are reused.
 	rawHead   []byte
 	head      requestHead
-	request   *mux.Request // without a body
-	rejection *mux.Answer
-	current   *mux.Request // the copy passed to the handler
+	request   *protocol.Request // without a body
+	rejection *protocol.Answer
+	current   *protocol.Request // the copy passed to the handler
 }
 
 func (c *fastConn) setPhase(next phase) {
@@ -63,7 +64,7 @@ func (c *fastConn) setPhase(next phase) {
 
 // serveConn serves requests until the connection closes or is handed off to net/http.
 func (s *Server) serveConn(conn net.Conn, caller auth.Caller) {
-	t := &fastConn{server: s, conn: conn, r: bufio.NewReaderSize(conn, readBufferBytes), caller: caller, current: new(mux.Request)}
+	t := &fastConn{server: s, conn: conn, r: bufio.NewReaderSize(conn, readBufferBytes), caller: caller, current: new(protocol.Request)}
 	t.ctx.Store(mux.NewRequestContext())
 	s.watchdog.add(t)
 	defer s.watchdog.remove(t)
@@ -156,7 +157,7 @@ func (c *fastConn) respond() bool {
 			a = s.answer(p, request, c.caller.Encrypted)
 			inUse = p.Err() != nil
 			if inUse { // After cancellation, the handler may still reference the request.
-				c.current = new(mux.Request)
+				c.current = new(protocol.Request)
 				c.ctx.Store(mux.NewRequestContext())
 			}
 		}

@@ -21,6 +21,7 @@ import (
 	"github.com/weir-ml/weir/internal/serve/tracing"
 	transport "github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // Config configures a Server. A zero limit selects the default.
@@ -28,7 +29,7 @@ type Config struct {
 	Handler mux.Handler
 	// Shed is asked before the body of a large HTTP prediction request is read. It returns a 429 response if the
 	// handler would reject a request of that size as overloaded, and otherwise nil. It must not block, and may be nil.
-	Shed   func(r *mux.Request, size int64) *mux.Answer
+	Shed   func(r *protocol.Request, size int64) *protocol.Answer
 	Logger *slog.Logger
 	// Tracer records a span for each sampled prediction request. It may be nil.
 	Tracer *tracing.Tracer

@@ -37,9 +37,9 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // testTimeout bounds waits that end promptly unless the test fails.
 const testTimeout = time.Minute
 
-type handler func(ctx context.Context, r *mux.Request) *mux.Answer
+type handler func(ctx context.Context, r *protocol.Request) *protocol.Answer
 
-func (h handler) Answer(ctx context.Context, r *mux.Request) *mux.Answer { return h(ctx, r) }
+func (h handler) Answer(ctx context.Context, r *protocol.Request) *protocol.Answer { return h(ctx, r) }
 
 // start starts a server and returns its address and a function that stops it.
 func start(t *testing.T, cfg front.Config) (address string, stop func() error) {
@@ -65,9 +65,9 @@ func start(t *testing.T, cfg front.Config) (address string, stop func() error) {
 	return listener.Addr().String(), stop
 }
 
-func echo(_ context.Context, r *mux.Request) *mux.Answer {
-	return &mux.Answer{
-		Code: 200, Header: mux.Header{ContentType: r.Header.ContentType, JSONBytes: r.Header.JSONBytes},
+func echo(_ context.Context, r *protocol.Request) *protocol.Answer {
+	return &protocol.Answer{
+		Code: 200, Header: protocol.Header{ContentType: r.Header.ContentType, JSONBytes: r.Header.JSONBytes},
 		Body: fmt.Appendf(nil, "%s %s %s %s %s %s", r.Method, r.Deployment, r.Named, r.Path, r.Key, r.Body),
 	}
 }
@@ -116,8 +116,8 @@ func TestFastPathMatchesNetHTTP(t *testing.T) {
 }
 
 func TestBodiesOfAllSizes(t *testing.T) {
-	address, _ := start(t, front.Config{MaxBodyBytes: 1 << 20, Handler: handler(func(_ context.Context, r *mux.Request) *mux.Answer {
-		return &mux.Answer{Code: 200, Header: mux.Header{JSONBytes: -1}, Body: bytes.Clone(r.Body)}
+	address, _ := start(t, front.Config{MaxBodyBytes: 1 << 20, Handler: handler(func(_ context.Context, r *protocol.Request) *protocol.Answer {
+		return &protocol.Answer{Code: 200, Header: protocol.Header{JSONBytes: -1}, Body: bytes.Clone(r.Body)}
 	})})
 	client := http.Client{Transport: &http.Transport{}}
 	defer client.CloseIdleConnections()
@@ -181,7 +181,7 @@ func TestStalledRequestGets408(t *testing.T) {
 // A request's context is canceled when the client disconnects or the response timeout expires.
 func TestContextIsCanceledOnDisconnectOrTimeout(t *testing.T) {
 	started, ended := make(chan struct{}), make(chan error)
-	hang := handler(func(ctx context.Context, r *mux.Request) *mux.Answer {
+	hang := handler(func(ctx context.Context, r *protocol.Request) *protocol.Answer {
 		derived, cancel := context.WithCancel(ctx) // Handlers derive contexts.
 		defer cancel()
 		started <- struct{}{}
@@ -212,12 +212,12 @@ func TestContextIsCanceledOnDisconnectOrTimeout(t *testing.T) {
 }
 
 // grpcEcho is a handler that echoes the id and inputs of a ModelInfer request.
-func grpcEcho(_ context.Context, r *mux.Request) *mux.Answer {
+func grpcEcho(_ context.Context, r *protocol.Request) *protocol.Answer {
 	if r.Path == "ready" && r.Deployment == "loading" {
 		return protocol.Errorf(503, "not yet").Response()
 	}
-	if r.Protocol != mux.GRPC {
-		return &mux.Answer{Code: 200}
+	if r.Protocol != protocol.GRPC {
+		return &protocol.Answer{Code: 200}
 	}
 	request := new(inferencev2.ModelInferRequest)
 	if err := proto.Unmarshal(r.Body, request); err != nil || request.ModelName != r.Deployment || request.ModelVersion != r.Named || r.Path != "ModelInfer" {
@@ -231,7 +231,7 @@ func grpcEcho(_ context.Context, r *mux.Request) *mux.Answer {
 		return protocol.Errorf(500, "%v", err).Response()
 	}
 	r.Version = &weirv1.ServedVersion{Version: 7}
-	return &mux.Answer{Code: 200, Body: body}
+	return &protocol.Answer{Code: 200, Body: body}
 }
 
 func dial(t *testing.T, address string) *grpc.ClientConn {

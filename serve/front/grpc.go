@@ -63,7 +63,7 @@ func (s *Server) serveGRPC(w http.ResponseWriter, r *http.Request) {
 	}
 	header.Set("Content-Type", "application/grpc")
 	header.Set("Grpc-Accept-Encoding", acceptedCodings)
-	var rejection *mux.Answer
+	var rejection *protocol.Answer
 	if c.identity, rejection = s.admitRequest(r); rejection != nil {
 		c.finish(grpcstatus.Of(rejection.Code), mux.ErrorMessage(rejection))
 		return
@@ -120,8 +120,8 @@ func (c *grpcCall) unary(ctx context.Context, method string) {
 }
 
 // handle passes a message to the server's handler.
-func (c *grpcCall) handle(ctx context.Context, method string, message []byte) (*mux.Request, *mux.Answer) {
-	r := &mux.Request{Protocol: mux.GRPC, Method: http.MethodPost, Path: method, Key: c.r.Header.Get(HeaderKey), Body: message, Visitor: c.identity}
+func (c *grpcCall) handle(ctx context.Context, method string, message []byte) (*protocol.Request, *protocol.Answer) {
+	r := &protocol.Request{Protocol: protocol.GRPC, Method: http.MethodPost, Path: method, Key: c.r.Header.Get(HeaderKey), Body: message, Visitor: c.identity}
 	r.Header.JSONBytes, r.RequestID, r.Trace = -1, c.requestID, traceContext(c.r.Header)
 	if strings.HasPrefix(method, "Model") {
 		var err error

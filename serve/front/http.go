@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/internal/serve/requestid"
 	"github.com/weir-ml/weir/serve/protocol"
 )
@@ -71,12 +70,12 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 // newRequest converts a head to a request without a body, or returns an error response.
-func newRequest(h *requestHead) (*mux.Request, *mux.Answer) {
+func newRequest(h *requestHead) (*protocol.Request, *protocol.Answer) {
 	deployment, version, path, ok := parsePath(h.path)
 	if !ok {
 		return nil, protocol.NoEndpoint(h.path).Response()
 	}
-	r := &mux.Request{Deployment: deployment, Named: version, Method: h.method, Path: path, Key: h.key, Trace: h.trace, Header: mux.Header{
+	r := &protocol.Request{Deployment: deployment, Named: version, Method: h.method, Path: path, Key: h.key, Trace: h.trace, Header: protocol.Header{
 		ContentType: h.contentType, ContentEncoding: h.contentEncoding, AcceptEncoding: h.acceptEncoding, JSONBytes: -1,
 	}}
 	if h.jsonLength != "" {
@@ -89,7 +88,7 @@ func newRequest(h *requestHead) (*mux.Request, *mux.Answer) {
 }
 
 // errorResponse converts an error to a response, and nil to nil.
-func errorResponse(statusErr *protocol.StatusError) *mux.Answer {
+func errorResponse(statusErr *protocol.StatusError) *protocol.Answer {
 	if statusErr == nil {
 		return nil
 	}
@@ -97,7 +96,7 @@ func errorResponse(statusErr *protocol.StatusError) *mux.Answer {
 }
 
 // setHeaders calls set for each response header. r is nil if the request could not be parsed.
-func setHeaders(r *mux.Request, requestID string, a *mux.Answer, set func(name, value string)) {
+func setHeaders(r *protocol.Request, requestID string, a *protocol.Answer, set func(name, value string)) {
 	for _, field := range [...]struct{ name, value string }{
 		{"Content-Type", a.Header.ContentType},
 		{"Content-Encoding", a.Header.ContentEncoding},
@@ -124,7 +123,7 @@ func setHeaders(r *mux.Request, requestID string, a *mux.Answer, set func(name, 
 }
 
 // setVersionHeaders sets the headers that identify the serving version.
-func setVersionHeaders(set func(name, value string), r *mux.Request) {
+func setVersionHeaders(set func(name, value string), r *protocol.Request) {
 	if r.Version.GetVersion() > 0 {
 		set(headerVersion, strconv.FormatUint(r.Version.GetVersion(), 10))
 		if digest := r.Version.GetDigest(); digest != "" {

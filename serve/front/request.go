@@ -17,7 +17,7 @@ func traceContext(header http.Header) protocol.TraceContext {
 }
 
 // answer passes an admitted request to the handler, in a span if it is sampled.
-func (s *Server) answer(ctx context.Context, r *mux.Request, isEncrypted bool) *mux.Answer {
+func (s *Server) answer(ctx context.Context, r *protocol.Request, isEncrypted bool) *protocol.Answer {
 	span := s.cfg.Tracer.StartRequest(r)
 	span.SetURL(r, isEncrypted)
 	a := s.cfg.Handler.Answer(ctx, r)
@@ -30,7 +30,7 @@ func (s *Server) answer(ctx context.Context, r *mux.Request, isEncrypted bool) *
 
 // logFailure logs a failed prediction request. Server errors are logged as warnings, up to maxWarningsPerSecond. All
 // other failures are logged at debug level.
-func (s *Server) logFailure(ctx context.Context, r *mux.Request, a *mux.Answer) {
+func (s *Server) logFailure(ctx context.Context, r *protocol.Request, a *protocol.Answer) {
 	level := slog.LevelDebug
 	if a.Code >= http.StatusInternalServerError && s.warnings.allow() {
 		level = slog.LevelWarn

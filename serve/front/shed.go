@@ -8,11 +8,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"github.com/weir-ml/weir/internal/serve/mux"
+	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // shed returns the rejection of a large prediction request whose body need not be buffered, because the handler has no
 // capacity for it (X10). Otherwise it returns nil. size is negative if it is unknown.
-func (s *Server) shed(ctx context.Context, r *mux.Request, size int64, isEncrypted bool) *mux.Answer {
+func (s *Server) shed(ctx context.Context, r *protocol.Request, size int64, isEncrypted bool) *protocol.Answer {
 	if size <= mux.SmallBytes || size > s.cfg.MaxBodyBytes || s.cfg.Shed == nil || !r.IsPrediction() || r.CheckPlace() != nil {
 		return nil
 	}

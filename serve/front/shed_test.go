@@ -19,7 +19,7 @@ import (
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
-func shedBusy(r *mux.Request, _ int64) *mux.Answer {
+func shedBusy(r *protocol.Request, _ int64) *protocol.Answer {
 	if r.Deployment == "busy" {
 		return protocol.ErrOverloaded.Response()
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/weir-ml/weir/internal/serve/grpcstatus"
 	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // maxStreamed bounds the concurrent requests of one stream.
@@ -24,7 +25,7 @@ func (c *grpcCall) stream(ctx context.Context) {
 	c.startStream()
 	type exchange struct {
 		id       string
-		response *mux.Answer
+		response *protocol.Answer
 		done     chan struct{}
 		release  func()
 	}
@@ -83,7 +84,7 @@ const (
 )
 
 // encodeStreamResponse wraps a response in a ModelStreamInferResponse.
-func encodeStreamResponse(id string, a *mux.Answer) []byte {
+func encodeStreamResponse(id string, a *protocol.Answer) []byte {
 	if a.Code < http.StatusBadRequest {
 		b := protowire.AppendTag(make([]byte, 0, len(a.Body)+8), fieldResponse, protowire.BytesType)
 		return protowire.AppendBytes(b, a.Body)
@@ -131,7 +132,7 @@ func (c *grpcCall) health(ctx context.Context, method string) {
 		return
 	}
 	status := func() healthv1.HealthCheckResponse_ServingStatus {
-		r := &mux.Request{Method: http.MethodGet, Path: "health/ready", Header: mux.Header{JSONBytes: -1}}
+		r := &protocol.Request{Method: http.MethodGet, Path: "health/ready", Header: protocol.Header{JSONBytes: -1}}
 		if name := request.GetService(); name != "" && name != "inference.GRPCInferenceService" {
 			r.Deployment, r.Path = name, "ready"
 		}

@@ -11,7 +11,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/internal/wait/backoff"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/serve/protocol"
@@ -33,11 +32,11 @@ var retryBackoff = backoff.Exponential{Initial: 20 * time.Millisecond, Max: 500 
 // after a failure is safe (X3). If no process is available, because the deployment has scaled to zero or its processes
 // are being replaced, the request waits until ctx is done. If all are overloaded and the deployment can scale up, it
 // waits for up to scaleUpTime.
-func (g *Gateway) dispatch(ctx context.Context, t *table, d *destination, r *mux.Request) *mux.Answer {
+func (g *Gateway) dispatch(ctx context.Context, t *table, d *destination, r *protocol.Request) *protocol.Answer {
 	tracked := g.load.enter(d.Name)
 	defer tracked.leave()
 	start, attempt := time.Now(), 1
-	var unavailable *mux.Answer
+	var unavailable *protocol.Answer
 	for {
 		a := g.forward(ctx, d, r)
 		if a != nil && a.Untouched && a.Code == http.StatusServiceUnavailable && r.Version.GetShards() > 0 && time.Since(start) < shardWait {
@@ -92,7 +91,7 @@ func (g *Gateway) dispatch(ctx context.Context, t *table, d *destination, r *mux
 // versionForRetry returns the version with which to retry a request after its destination has changed. If the number of
 // shards or the image has changed, the processes that held the old version may be gone, so the request moves to the
 // current one, unless the client or a rollout has chosen its version.
-func versionForRetry(r *mux.Request, old, next *destination) *weirv1.ServedVersion {
+func versionForRetry(r *protocol.Request, old, next *destination) *weirv1.ServedVersion {
 	current := next.Route.GetVersion()
 	if r.Version == nil || current == nil || (r.Version.Shards == current.Shards && r.Version.Image == current.Image) {
 		return r.Version
@@ -119,10 +118,10 @@ func (d *destination) mayScaleUp() bool {
 
 // forward tries the processes in turn. It returns the last rejection if all reject the request, and nil if none
 // responds.
-func (d *destination) forward(ctx context.Context, r *mux.Request) *mux.Answer {
+func (d *destination) forward(ctx context.Context, r *protocol.Request) *protocol.Answer {
 	var triedSpace [4]*process
 	tried := triedSpace[:0]
-	var rejection *mux.Answer
+	var rejection *protocol.Answer
 	numRejections := 0
 	for ctx.Err() == nil && len(tried) < len(d.processes) {
 		p := d.choose(tried)
@@ -154,7 +153,7 @@ const (
 
 // awaitCheckpoint implements min_version for a deployment that follows a training job: it waits until the deployment
 // serves the requested checkpoint or a newer one. It returns the latest table and destination, or an error response.
-func (g *Gateway) awaitCheckpoint(ctx context.Context, t *table, d *destination, r *mux.Request) (*table, *destination, *mux.Answer) {
+func (g *Gateway) awaitCheckpoint(ctx context.Context, t *table, d *destination, r *protocol.Request) (*table, *destination, *protocol.Answer) {
 	if r.Header.ContentEncoding == "" && !bytes.Contains(r.Body, []byte(parameterMinVersion)) {
 		return t, d, nil
 	}

@@ -12,11 +12,12 @@ import (
 	"github.com/weir-ml/weir/internal/serve/auth"
 	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/internal/serve/tracing"
+	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // backend is a client of one serving process. Answer fails only with mux.ErrBroken or ctx's error.
 type backend interface {
-	Answer(ctx context.Context, r *mux.Request) (*mux.Answer, error)
+	Answer(ctx context.Context, r *protocol.Request) (*protocol.Answer, error)
 	Close()
 }
 
@@ -59,7 +60,7 @@ func (p *process) load() int32 {
 }
 
 // forward sends a request to the process and updates its load and health.
-func (p *process) forward(ctx context.Context, r *mux.Request) (*mux.Answer, error) {
+func (p *process) forward(ctx context.Context, r *protocol.Request) (*protocol.Answer, error) {
 	inFlight := p.inFlight.Add(1)
 	span := p.tracer.StartForward(r, p.address)
 	a, err := p.backend.Answer(ctx, r)

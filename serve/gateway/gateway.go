@@ -27,7 +27,6 @@ import (
 	"github.com/weir-ml/weir/internal/serve/auth"
 	"github.com/weir-ml/weir/internal/serve/discovery"
 	"github.com/weir-ml/weir/internal/serve/feedback"
-	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/internal/serve/tracing"
 	"github.com/weir-ml/weir/serve/front"
 	"github.com/weir-ml/weir/serve/protocol"
@@ -135,14 +134,14 @@ func (g *Gateway) Run(ctx context.Context, listener net.Listener, ready func() e
 }
 
 // Answer routes a request and returns the response.
-func (g *Gateway) Answer(ctx context.Context, r *mux.Request) *mux.Answer {
+func (g *Gateway) Answer(ctx context.Context, r *protocol.Request) *protocol.Answer {
 	start := time.Now()
 	a := g.route(ctx, r)
 	g.metrics.record(r, a, time.Since(start))
 	return a
 }
 
-func (g *Gateway) route(ctx context.Context, r *mux.Request) *mux.Answer {
+func (g *Gateway) route(ctx context.Context, r *protocol.Request) *protocol.Answer {
 	t := g.routes.table()
 	if r.Deployment == "" {
 		return g.handleServer(ctx, t, r)
@@ -166,7 +165,7 @@ func (g *Gateway) route(ctx context.Context, r *mux.Request) *mux.Answer {
 	if rejection := r.CheckPlace(); rejection != nil {
 		return rejection
 	}
-	if r.Path == protocol.PathFeedback && r.Protocol == mux.HTTP {
+	if r.Path == protocol.PathFeedback && r.Protocol == protocol.HTTP {
 		return g.feedback(ctx, d, r)
 	}
 	rollout := d.Route.GetTrial()
@@ -208,7 +207,7 @@ func (g *Gateway) route(ctx context.Context, r *mux.Request) *mux.Answer {
 		r.Prediction = traffic.Sign(rollout, *prediction)
 	}
 	if d.Version == nil && r.Version.GetPoint() != "" {
-		var rejection *mux.Answer
+		var rejection *protocol.Answer
 		if t, d, rejection = g.awaitCheckpoint(ctx, t, d, r); rejection != nil {
 			return rejection
 		}
@@ -235,9 +234,9 @@ func (g *Gateway) route(ctx context.Context, r *mux.Request) *mux.Answer {
 }
 
 // feedback stores a client's feedback on earlier predictions.
-func (g *Gateway) feedback(ctx context.Context, d *destination, r *mux.Request) *mux.Answer {
+func (g *Gateway) feedback(ctx context.Context, d *destination, r *protocol.Request) *protocol.Answer {
 	code, body := g.journal.Handle(ctx, d.Route, r.Body)
-	return &mux.Answer{Code: code, Header: mux.Header{ContentType: "application/json", JSONBytes: -1}, Body: body}
+	return &protocol.Answer{Code: code, Header: protocol.Header{ContentType: "application/json", JSONBytes: -1}, Body: body}
 }
 
 var (
@@ -246,10 +245,10 @@ var (
 )
 
 // noTableResponse rejects a request that arrives before the first routing table.
-func noTableResponse() *mux.Answer { return retryLater("%v", errNoTable) }
+func noTableResponse() *protocol.Answer { return retryLater("%v", errNoTable) }
 
 // retryLater returns a 503 response that asks the client to retry in a second.
-func retryLater(format string, args ...any) *mux.Answer {
+func retryLater(format string, args ...any) *protocol.Answer {
 	a := protocol.Errorf(http.StatusServiceUnavailable, format, args...).Response()
 	a.RetryAfter = 1
 	return a

@@ -24,7 +24,6 @@ import (
 	inferencev2 "github.com/weir-ml/weir/api/inference/v2"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/serve/discovery"
-	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/internal/serve/route"
 	"github.com/weir-ml/weir/serve/front"
 	"github.com/weir-ml/weir/serve/gateway"
@@ -46,9 +45,9 @@ type cluster struct {
 	stop    func()
 }
 
-type handler func(ctx context.Context, r *mux.Request) *mux.Answer
+type handler func(ctx context.Context, r *protocol.Request) *protocol.Answer
 
-func (h handler) Answer(ctx context.Context, r *mux.Request) *mux.Answer { return h(ctx, r) }
+func (h handler) Answer(ctx context.Context, r *protocol.Request) *protocol.Answer { return h(ctx, r) }
 
 func start(t *testing.T) *cluster {
 	t.Helper()
@@ -134,8 +133,8 @@ func servedVersion(name string, version uint64) *weirv1.ServedVersion {
 }
 
 // echo responds with the request's deployment, path, version and body.
-func echo(_ context.Context, r *mux.Request) *mux.Answer {
-	return &mux.Answer{Code: 200, Header: mux.Header{ContentType: "application/json", JSONBytes: -1}, Body: fmt.Appendf(nil, "%s %s %d %s", r.Deployment, r.Path, r.Version.GetVersion(), r.Body)}
+func echo(_ context.Context, r *protocol.Request) *protocol.Answer {
+	return &protocol.Answer{Code: 200, Header: protocol.Header{ContentType: "application/json", JSONBytes: -1}, Body: fmt.Appendf(nil, "%s %s %d %s", r.Deployment, r.Path, r.Version.GetVersion(), r.Body)}
 }
 
 // send sends a request to the gateway and returns the response's status, header and body.
@@ -318,7 +317,7 @@ func TestOverloadRejectionReachesClient(t *testing.T) {
 	c.deploy("digits", 1, 1)
 	busy := protocol.Errorf(429, "busy").Response()
 	busy.Untouched, busy.RetryAfter = true, 3
-	c.process(func(context.Context, *mux.Request) *mux.Answer { return busy })
+	c.process(func(context.Context, *protocol.Request) *protocol.Answer { return busy })
 	c.publish()
 	c.await("/v2/models/digits/infer", `{"error":"busy"}`)
 	if code, header, _ := c.send("POST", "/v2/models/digits/infer", ""); code != 429 || header.Get("Retry-After") != "3" {
@@ -365,7 +364,7 @@ func TestRolloutSplitsKeysConsistently(t *testing.T) {
 // A request that only the candidate rejects counts as its failure, and the current version serves it.
 func TestCandidateRejectionFallsBackToCurrentVersion(t *testing.T) {
 	c := start(t)
-	c.process(func(ctx context.Context, r *mux.Request) *mux.Answer {
+	c.process(func(ctx context.Context, r *protocol.Request) *protocol.Answer {
 		if r.Version.GetVersion() == 2 || string(r.Body) == "wrong" {
 			return protocol.Errorf(400, "version %d does not know this", r.Version.GetVersion()).Response()
 		}
@@ -398,7 +397,7 @@ func TestCandidateRejectionFallsBackToCurrentVersion(t *testing.T) {
 func TestShadowsGetCopies(t *testing.T) {
 	c := start(t)
 	shadows := make(chan string, 100)
-	c.process(func(ctx context.Context, r *mux.Request) *mux.Answer {
+	c.process(func(ctx context.Context, r *protocol.Request) *protocol.Answer {
 		if r.Shadow {
 			shadows <- fmt.Sprintf("%d %s", r.Version.GetVersion(), r.Body)
 			<-ctx.Done() // The candidate hangs.
@@ -468,8 +467,8 @@ func TestShutdownResetsNoConnection(t *testing.T) {
 func TestStatisticsAreMerged(t *testing.T) {
 	c := start(t)
 	for i := range 2 {
-		c.process(func(_ context.Context, r *mux.Request) *mux.Answer {
-			if r.Protocol == mux.GRPC {
+		c.process(func(_ context.Context, r *protocol.Request) *protocol.Answer {
+			if r.Protocol == protocol.GRPC {
 				body, err := proto.Marshal(&inferencev2.ModelStatisticsResponse{ModelStats: []*inferencev2.ModelStatistics{{
 					Name: "digits", Version: "1", LastInference: uint64(5 + i), InferenceCount: 10,
 					InferenceStats: &inferencev2.InferStatistics{Success: &inferencev2.StatisticDuration{Count: 3, Ns: 100}},
@@ -477,9 +476,9 @@ func TestStatisticsAreMerged(t *testing.T) {
 				if err != nil {
 					t.Error(err)
 				}
-				return &mux.Answer{Code: 200, Body: body}
+				return &protocol.Answer{Code: 200, Body: body}
 			}
-			return &mux.Answer{Code: 200, Body: fmt.Appendf(nil, `{"model_stats":[{"name":"digits","version":"1","last_inference":%d,"inference_count":9007199254740993,`+
+			return &protocol.Answer{Code: 200, Body: fmt.Appendf(nil, `{"model_stats":[{"name":"digits","version":"1","last_inference":%d,"inference_count":9007199254740993,`+
 				`"batch_stats":[],"inference_stats":{"success":{"count":3,"ns":100}},"weir":{"requests_per_second":0.5,"scores":[{"up_to":0.5,"count":1},{"up_to":%d,"count":2}]}}]}`, 5+i, 2+i)}
 		})
 	}

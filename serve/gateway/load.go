@@ -10,6 +10,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/serve/mux"
+	"github.com/weir-ml/weir/serve/protocol"
 	"github.com/weir-ml/weir/serve/traffic"
 )
 
@@ -104,7 +105,7 @@ func (d *deploymentLoad) addComputeTime(elapsed time.Duration) {
 }
 
 // recordResponse counts a response by version and outcome.
-func (l *load) recordResponse(name string, r *mux.Request, a *mux.Answer, elapsed time.Duration) {
+func (l *load) recordResponse(name string, r *protocol.Request, a *protocol.Answer, elapsed time.Duration) {
 	message := ""
 	if isClientError(a) {
 		message = mux.ErrorMessage(a)
@@ -131,13 +132,13 @@ func (l *load) recordResponse(name string, r *mux.Request, a *mux.Answer, elapse
 }
 
 // recordDropped counts a shadow request that was dropped under load.
-func (l *load) recordDropped(name string, r *mux.Request) {
+func (l *load) recordDropped(name string, r *protocol.Request) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.version(name, r).Refused++
 }
 
-func (l *load) version(name string, r *mux.Request) *weirv1.VersionLoad {
+func (l *load) version(name string, r *protocol.Request) *weirv1.VersionLoad {
 	d := l.deployment(name)
 	key := versionKey{r.Version.GetVersion(), r.Version.GetDigest(), r.Shadow}
 	v := d.versions[key]

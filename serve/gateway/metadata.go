@@ -9,12 +9,11 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/serve/auth"
-	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // handleServer handles requests that name no model. Without a routing table, the gateway is live but not ready.
-func (g *Gateway) handleServer(ctx context.Context, t *table, r *mux.Request) *mux.Answer {
+func (g *Gateway) handleServer(ctx context.Context, t *table, r *protocol.Request) *protocol.Answer {
 	if t == nil && r.Path != "" && r.Path != "health/live" && !strings.HasPrefix(r.Path, "Server") {
 		return noTableResponse()
 	}

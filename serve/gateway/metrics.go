@@ -9,8 +9,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve/front"
+	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // metrics describes the requests to a gateway across all models. Serving processes export the per-model metrics.
@@ -53,7 +53,7 @@ func newMetrics(registry prometheus.Registerer, l *load) *metrics {
 }
 
 // recordShed counts a request that was rejected on behalf of a serving process.
-func (m *metrics) recordShed(r *mux.Request) {
+func (m *metrics) recordShed(r *protocol.Request) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	key := shedKey{r.Deployment, r.Version.GetVersion()}
@@ -71,7 +71,7 @@ func (m *metrics) recordShed(r *mux.Request) {
 }
 
 // record counts a response.
-func (m *metrics) record(r *mux.Request, a *mux.Answer, elapsed time.Duration) {
+func (m *metrics) record(r *protocol.Request, a *protocol.Answer, elapsed time.Duration) {
 	if a.Code != http.StatusOK {
 		m.responses.WithLabelValues(strconv.Itoa(a.Code)).Inc()
 		return

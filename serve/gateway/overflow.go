@@ -65,7 +65,7 @@ func (o *overflowDemand) report() *weirv1.OverflowLoad {
 }
 
 // send is like dispatch, but continues with the overflow pool if the destination's processes refuse an undeployed version.
-func (g *Gateway) send(ctx context.Context, t *table, d *destination, r *mux.Request) *mux.Answer {
+func (g *Gateway) send(ctx context.Context, t *table, d *destination, r *protocol.Request) *protocol.Answer {
 	var memoryBytes uint64
 	if !d.OnlyOverflow {
 		a := g.dispatch(ctx, t, d, r)
@@ -85,7 +85,7 @@ func (g *Gateway) send(ctx context.Context, t *table, d *destination, r *mux.Req
 
 // overflow sends a request to the overflow pool, and holds it while the leader starts or resizes the pool's process. The
 // request does not count toward the load of any deployment.
-func (g *Gateway) overflow(ctx context.Context, r *mux.Request, memoryBytes uint64) *mux.Answer {
+func (g *Gateway) overflow(ctx context.Context, r *protocol.Request, memoryBytes uint64) *protocol.Answer {
 	name := r.Deployment + "@" + r.Named
 	for attempt := 1; ; attempt++ {
 		changed := g.routes.changeChan()
@@ -115,7 +115,7 @@ func (g *Gateway) overflow(ctx context.Context, r *mux.Request, memoryBytes uint
 }
 
 // noProcessResponse rejects a request for which the overflow pool has not got a process.
-func noProcessResponse(name string, memoryBytes uint64) *mux.Answer {
+func noProcessResponse(name string, memoryBytes uint64) *protocol.Answer {
 	process := "a separate process"
 	if memoryBytes > 0 {
 		process = fmt.Sprintf("a separate process with more than %s of memory", humanize.Bytes(memoryBytes))

@@ -9,13 +9,12 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/serve/feedback"
-	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve/protocol"
 	"github.com/weir-ml/weir/serve/traffic"
 )
 
 // assign picks the rollout arm for a request by its routing key, or at random if it has none.
-func assign(rollout *weirv1.Trial, r *mux.Request) *traffic.Prediction {
+func assign(rollout *weirv1.Trial, r *protocol.Request) *traffic.Prediction {
 	name, found := r.Key, r.Key != ""
 	if !found && rollout.GetBy() != "" {
 		name, found = protocol.Key(r, rollout.GetBy())
@@ -28,7 +27,7 @@ func assign(rollout *weirv1.Trial, r *mux.Request) *traffic.Prediction {
 }
 
 // isClientError reports whether a response rejects the request as invalid.
-func isClientError(a *mux.Answer) bool {
+func isClientError(a *protocol.Answer) bool {
 	is4xx := a.Code >= http.StatusBadRequest && a.Code < http.StatusInternalServerError
 	return is4xx && a.Code != http.StatusTooManyRequests && a.Code != protocol.CodeClientGone
 }
@@ -36,7 +35,9 @@ func isClientError(a *mux.Answer) bool {
 // fallBack takes a request that the candidate rejected as invalid and retries it on the current version. If the retry
 // succeeds, the rejection counts as a failure of the candidate and the client gets the current version's response. The
 // key stays in its arm, which preserves the traffic split.
-func (g *Gateway) fallBack(ctx context.Context, t *table, d *destination, r *mux.Request, p *traffic.Prediction, rejection *mux.Answer) *mux.Answer {
+func (g *Gateway) fallBack(
+	ctx context.Context, t *table, d *destination, r *protocol.Request, p *traffic.Prediction, rejection *protocol.Answer,
+) *protocol.Answer {
 	original := *r
 	r.Version = d.Route.GetVersion()
 	a := g.dispatch(ctx, t, d, r)
@@ -44,7 +45,7 @@ func (g *Gateway) fallBack(ctx context.Context, t *table, d *destination, r *mux
 		r.Version = original.Version
 		return rejection
 	}
-	g.load.recordResponse(d.Name, &original, &mux.Answer{Code: http.StatusInternalServerError}, 0)
+	g.load.recordResponse(d.Name, &original, &protocol.Answer{Code: http.StatusInternalServerError}, 0)
 	p.Version = r.Version.GetVersion()
 	r.Prediction = traffic.Sign(d.Route.GetTrial(), *p)
 	return a
@@ -62,14 +63,14 @@ const (
 type shadowRequest struct {
 	destination *destination
 	rollout     *weirv1.Trial
-	request     mux.Request
+	request     protocol.Request
 	control     feedback.Response
 }
 
 // mirror queues a copy of a request for the shadow candidate, or drops it if the queue is full.
-func (g *Gateway) mirror(d *destination, rollout *weirv1.Trial, r *mux.Request, a *mux.Answer, elapsed time.Duration) {
+func (g *Gateway) mirror(d *destination, rollout *weirv1.Trial, r *protocol.Request, a *protocol.Answer, elapsed time.Duration) {
 	if len(g.shadows) == cap(g.shadows) {
-		g.load.recordDropped(d.Name, &mux.Request{Version: rollout.GetVersion(), Shadow: true})
+		g.load.recordDropped(d.Name, &protocol.Request{Version: rollout.GetVersion(), Shadow: true})
 		return
 	}
 	c := shadowRequest{destination: d, rollout: rollout, request: *r, control: feedbackResponse(r, a, elapsed)}
@@ -105,9 +106,9 @@ func (g *Gateway) runShadows(ctx context.Context) {
 	}
 }
 
-func feedbackResponse(r *mux.Request, a *mux.Answer, elapsed time.Duration) feedback.Response {
+func feedbackResponse(r *protocol.Request, a *protocol.Answer, elapsed time.Duration) feedback.Response {
 	return feedback.Response{
-		Code: a.Code, GRPC: r.Protocol == mux.GRPC, ContentEncoding: a.Header.ContentEncoding, JSONBytes: a.Header.JSONBytes,
+		Code: a.Code, GRPC: r.Protocol == protocol.GRPC, ContentEncoding: a.Header.ContentEncoding, JSONBytes: a.Header.JSONBytes,
 		Body: a.Body, Took: elapsed,
 	}
 }

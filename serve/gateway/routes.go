@@ -17,9 +17,9 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/host/checksum"
 	"github.com/weir-ml/weir/internal/serve/auth"
-	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/internal/serve/route"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // pollInterval is how often the routing table file is checked for changes. maxPollPause caps the pause after a slow poll,
@@ -105,7 +105,7 @@ const propagationTime = time.Second
 
 // find looks up a request in t, and then in each table that arrives within propagationTime. It also returns the last
 // table that it tried.
-func (w *routeWatcher) find(ctx context.Context, t *table, r *mux.Request) (*table, *destination, error) {
+func (w *routeWatcher) find(ctx context.Context, t *table, r *protocol.Request) (*table, *destination, error) {
 	if t != nil {
 		if d, err := t.find(r); err == nil {
 			return t, d, nil
@@ -168,7 +168,7 @@ type destinationKey struct {
 }
 
 // find returns the destination of a request. Any error is a *route.NotFound.
-func (t *table) find(r *mux.Request) (*destination, error) {
+func (t *table) find(r *protocol.Request) (*destination, error) {
 	key := destinationKey{name: r.Deployment, version: r.Named}
 	find := route.Find
 	if r.Named != "" && r.Visitor != nil {

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/weir-ml/weir/internal/serve/mux"
+	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // The process rejects the first requests as overloaded. The gateway retries for an autoscaled deployment, but returns
@@ -14,9 +14,9 @@ import (
 func TestRequestsWaitForStartingReplicas(t *testing.T) {
 	c := start(t)
 	var rejections atomic.Int32
-	c.process(func(ctx context.Context, r *mux.Request) *mux.Answer {
+	c.process(func(ctx context.Context, r *protocol.Request) *protocol.Answer {
 		if string(r.Body) == "x" && rejections.Add(1) < 4 {
-			return &mux.Answer{Code: http.StatusTooManyRequests, Untouched: true, Header: mux.Header{JSONBytes: -1}, Body: []byte(`{"error":"full"}`)}
+			return &protocol.Answer{Code: http.StatusTooManyRequests, Untouched: true, Header: protocol.Header{JSONBytes: -1}, Body: []byte(`{"error":"full"}`)}
 		}
 		return echo(ctx, r)
 	})

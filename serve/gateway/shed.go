@@ -73,7 +73,7 @@ func (w *window) leave(size int64, overloaded bool, now time.Time) {
 
 // shed rejects a request based on its headers alone, if forward would reject it and dispatch would not hold it. It
 // implements front.Config.Shed.
-func (g *Gateway) shed(r *mux.Request, size int64) *mux.Answer {
+func (g *Gateway) shed(r *protocol.Request, size int64) *protocol.Answer {
 	t := g.routes.table()
 	if t == nil {
 		return nil
@@ -98,7 +98,7 @@ func (g *Gateway) shed(r *mux.Request, size int64) *mux.Answer {
 }
 
 // forward sends a request to the destination's processes, unless it is large and they have no capacity for it.
-func (g *Gateway) forward(ctx context.Context, d *destination, r *mux.Request) *mux.Answer {
+func (g *Gateway) forward(ctx context.Context, d *destination, r *protocol.Request) *protocol.Answer {
 	size := int64(len(r.Body))
 	if size <= mux.SmallBytes || !r.IsPrediction() {
 		return d.forward(ctx, r)
@@ -118,7 +118,7 @@ func (g *Gateway) forward(ctx context.Context, d *destination, r *mux.Request) *
 // isOverload reports whether a response shows that other large requests would be rejected too. A rejection does not show
 // this if the request had a short deadline, or if it was an explanation or a search, which have their own queues (Z4). a
 // may be nil.
-func isOverload(ctx context.Context, r *mux.Request, a *mux.Answer) bool {
+func isOverload(ctx context.Context, r *protocol.Request, a *protocol.Answer) bool {
 	if a == nil || !a.Untouched || a.Code != http.StatusTooManyRequests {
 		return false
 	}
@@ -132,7 +132,7 @@ func isOverload(ctx context.Context, r *mux.Request, a *mux.Answer) bool {
 const maxBodyBytes = 16 << 20
 
 // overloaded counts a request as shed, and returns the response that a process would have sent.
-func (g *Gateway) overloaded(r *mux.Request) *mux.Answer {
+func (g *Gateway) overloaded(r *protocol.Request) *protocol.Answer {
 	g.metrics.recordShed(r)
 	a := protocol.ErrOverloaded.Response()
 	a.Untouched, a.RetryAfter = true, 1

@@ -30,13 +30,13 @@ type shedFixture struct {
 	forwarded int
 }
 
-func (f *shedFixture) answer(context.Context, *mux.Request) (*mux.Answer, error) {
+func (f *shedFixture) answer(context.Context, *protocol.Request) (*protocol.Answer, error) {
 	f.forwarded++
 	select {
 	case f.slots <- struct{}{}:
 		<-f.finish
 		<-f.slots
-		return &mux.Answer{Code: http.StatusOK}, nil
+		return &protocol.Answer{Code: http.StatusOK}, nil
 	default:
 		a := protocol.ErrOverloaded.Response()
 		a.Untouched = true
@@ -44,18 +44,18 @@ func (f *shedFixture) answer(context.Context, *mux.Request) (*mux.Answer, error)
 	}
 }
 
-type backendFunc func(context.Context, *mux.Request) (*mux.Answer, error)
+type backendFunc func(context.Context, *protocol.Request) (*protocol.Answer, error)
 
-func (b backendFunc) Answer(ctx context.Context, r *mux.Request) (*mux.Answer, error) {
+func (b backendFunc) Answer(ctx context.Context, r *protocol.Request) (*protocol.Answer, error) {
 	return b(ctx, r)
 }
 func (backendFunc) Close() {}
 
-func prediction(body string) *mux.Request {
-	return &mux.Request{Deployment: "digits", Method: http.MethodPost, Path: protocol.PathInfer, Body: []byte(body)}
+func prediction(body string) *protocol.Request {
+	return &protocol.Request{Deployment: "digits", Method: http.MethodPost, Path: protocol.PathInfer, Body: []byte(body)}
 }
 
-func largePrediction(start string) *mux.Request {
+func largePrediction(start string) *protocol.Request {
 	return prediction(start + strings.Repeat(" ", largeBytes-len(start)))
 }
 

@@ -15,15 +15,14 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	inferencev2 "github.com/weir-ml/weir/api/inference/v2"
-	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // statistics collects the cumulative statistics of the given processes and merges them.
-func (g *Gateway) statistics(ctx context.Context, processes []*process, r *mux.Request) *mux.Answer {
+func (g *Gateway) statistics(ctx context.Context, processes []*process, r *protocol.Request) *protocol.Answer {
 	var mu sync.Mutex // guards responses and rejection
 	var responses [][]byte
-	var rejection *mux.Answer
+	var rejection *protocol.Answer
 	var wg sync.WaitGroup
 	slots := make(chan struct{}, 32)
 	for _, p := range processes {
@@ -48,15 +47,15 @@ func (g *Gateway) statistics(ctx context.Context, processes []*process, r *mux.R
 		return rejection
 	}
 	sum := sumJSON
-	if r.Protocol == mux.GRPC {
+	if r.Protocol == protocol.GRPC {
 		sum = sumGRPC
 	}
 	content, err := sum(responses)
 	if err != nil {
 		return protocol.Errorf(http.StatusBadGateway, "read replica statistics: %v", err).Response()
 	}
-	a := &mux.Answer{Code: http.StatusOK, Header: mux.Header{JSONBytes: -1}, Body: content}
-	if r.Protocol == mux.HTTP {
+	a := &protocol.Answer{Code: http.StatusOK, Header: protocol.Header{JSONBytes: -1}, Body: content}
+	if r.Protocol == protocol.HTTP {
 		a.Header.ContentType = "application/json"
 	}
 	return a

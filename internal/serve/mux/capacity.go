@@ -3,6 +3,8 @@ package mux
 import (
 	"encoding/json"
 	"net/http"
+
+	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // capacityRefusal is the body of a response from NoCapacity.
@@ -13,13 +15,13 @@ type capacityRefusal struct {
 
 // NoCapacity returns the response of a process that refuses to load an undeployed version. memoryBytes is what the version
 // needs.
-func NoCapacity(message string, memoryBytes uint64) *Answer {
+func NoCapacity(message string, memoryBytes uint64) *protocol.Answer {
 	body, _ := json.Marshal(capacityRefusal{message, memoryBytes}) // Strings and integers always marshal.
-	return &Answer{Code: http.StatusInsufficientStorage, Header: Header{ContentType: "application/json", JSONBytes: -1}, Body: body}
+	return &protocol.Answer{Code: http.StatusInsufficientStorage, Header: protocol.Header{ContentType: "application/json", JSONBytes: -1}, Body: body}
 }
 
 // NeededMemory reports whether a response, which may be nil, is from NoCapacity, and returns the memory that it specifies.
-func NeededMemory(a *Answer) (memoryBytes uint64, isRefusal bool) {
+func NeededMemory(a *protocol.Answer) (memoryBytes uint64, isRefusal bool) {
 	var refusal capacityRefusal
 	if a == nil || a.Code != http.StatusInsufficientStorage || json.Unmarshal(a.Body, &refusal) != nil {
 		return 0, false

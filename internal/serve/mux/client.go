@@ -18,6 +18,7 @@ import (
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/internal/wait/timescale"
+	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // ErrBroken is returned if the connection to a process failed or could not be established. The request can be retried
@@ -71,7 +72,7 @@ func NewClient(cfg ClientConfig) *Client {
 }
 
 // Answer sends a request and waits for the response. It fails only with ErrBroken or ctx's error.
-func (c *Client) Answer(ctx context.Context, r *Request) (*Answer, error) {
+func (c *Client) Answer(ctx context.Context, r *protocol.Request) (*protocol.Answer, error) {
 	conn, err := c.getConn(ctx)
 	if err != nil {
 		return nil, err
@@ -185,12 +186,12 @@ type clientConn struct {
 }
 
 type call struct {
-	response chan *Answer // receives nil if the connection fails
+	response chan *protocol.Answer // receives nil if the connection fails
 }
 
-var callPool = sync.Pool{New: func() any { return &call{response: make(chan *Answer, 1)} }}
+var callPool = sync.Pool{New: func() any { return &call{response: make(chan *protocol.Answer, 1)} }}
 
-func (c *clientConn) roundTrip(ctx context.Context, r *Request) (*Answer, error) {
+func (c *clientConn) roundTrip(ctx context.Context, r *protocol.Request) (*protocol.Answer, error) {
 	m := metadataOf(r)
 	h := header{jsonBytes: int32(r.Header.JSONBytes), a: uint32(len(r.Prediction)), b: uint32(m.lengths())}
 	if deadline, ok := ctx.Deadline(); ok {
@@ -266,7 +267,7 @@ func (c *clientConn) run(r *bufio.Reader) {
 func (c *clientConn) read(r *bufio.Reader) error {
 	in := &frameReader{r: r, partial: make(map[uint32]*partialMessage), framesRead: &c.framesRead}
 	in.admit = func(h *header) bool { return h.total <= maxResponseBytes }
-	var templates []*Answer
+	var templates []*protocol.Answer
 	for {
 		h, content, rejected, err := in.next()
 		if err != nil {

@@ -24,7 +24,7 @@ const (
 )
 
 // metadataOf returns a request's metadata without the fields that are too long.
-func metadataOf(r *Request) metadata {
+func metadataOf(r *protocol.Request) metadata {
 	atMost := func(text string, limit int) string {
 		if len(text) > limit {
 			return ""
@@ -43,7 +43,7 @@ func (m *metadata) lengths() metadataLengths {
 func (l metadataLengths) total() int { return int(l&0xff + l>>8&0xff + l>>16) }
 
 // cut copies the metadata at the start of content into r, and returns the rest. content has at least l.total() bytes.
-func (l metadataLengths) cut(content []byte, r *Request) []byte {
+func (l metadataLengths) cut(content []byte, r *protocol.Request) []byte {
 	text, id, parent := string(content[:l.total()]), l&0xff, l>>8&0xff
 	r.RequestID = text[:id]
 	r.Trace = protocol.TraceContext{Parent: text[id:][:parent], State: text[id+parent:]}

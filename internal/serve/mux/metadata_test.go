@@ -26,8 +26,8 @@ func (c earlierRelease) Read(b []byte) (int, error) {
 func TestMetadataIsSentOnlyToProcessesThatReadIt(t *testing.T) {
 	server := httptest.NewServer(mux.NewServer(mux.ServerConfig{
 		Limiter: mux.NewMemoryLimiter(1 << 30), Logger: slog.New(slog.DiscardHandler),
-		Handler: handler(func(_ context.Context, r *mux.Request) *mux.Answer {
-			return &mux.Answer{Code: 200, Body: fmt.Appendf(nil, "%s,%s,%s,%s,%d", r.Prediction, r.RequestID, r.Trace.Parent, r.Trace.State, len(r.Body))}
+		Handler: handler(func(_ context.Context, r *protocol.Request) *protocol.Answer {
+			return &protocol.Answer{Code: 200, Body: fmt.Appendf(nil, "%s,%s,%s,%s,%d", r.Prediction, r.RequestID, r.Trace.Parent, r.Trace.State, len(r.Body))}
 		}),
 	}))
 	defer server.Close()
@@ -49,7 +49,7 @@ func TestMetadataIsSentOnlyToProcessesThatReadIt(t *testing.T) {
 			}
 			return conn, err
 		}})
-		a, err := client.Answer(t.Context(), &mux.Request{
+		a, err := client.Answer(t.Context(), &protocol.Request{
 			Prediction: "token", RequestID: "id", Trace: protocol.TraceContext{Parent: "parent", State: c.state}, Body: make([]byte, c.bodyBytes),
 		})
 		client.Close()

@@ -12,26 +12,13 @@ import (
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
-// The types that frames carry. Package protocol documents them.
-type (
-	Protocol = protocol.Transport
-	Request  = protocol.Request
-	Header   = protocol.Header
-	Answer   = protocol.Answer
-)
-
-const (
-	HTTP = protocol.HTTP
-	GRPC = protocol.GRPC
-)
-
 // Handler responds to requests. The context is canceled when the client times out or disconnects.
 type Handler interface {
-	Answer(ctx context.Context, r *Request) *Answer
+	Answer(ctx context.Context, r *protocol.Request) *protocol.Answer
 }
 
 // ErrorMessage returns the message in the body of an error response, or else the name of its status code.
-func ErrorMessage(a *Answer) string {
+func ErrorMessage(a *protocol.Answer) string {
 	var body struct{ Error string }
 	if json.Unmarshal(a.Body, &body) != nil || body.Error == "" {
 		return http.StatusText(a.Code)

@@ -25,9 +25,9 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-type handler func(ctx context.Context, r *mux.Request) *mux.Answer
+type handler func(ctx context.Context, r *protocol.Request) *protocol.Answer
 
-func (h handler) Answer(ctx context.Context, r *mux.Request) *mux.Answer { return h(ctx, r) }
+func (h handler) Answer(ctx context.Context, r *protocol.Request) *protocol.Answer { return h(ctx, r) }
 
 func dialTCP(ctx context.Context, address string) (net.Conn, error) {
 	return (&net.Dialer{}).DialContext(ctx, "tcp", address)
@@ -55,27 +55,27 @@ func connect(t *testing.T, cfg mux.ServerConfig) (*mux.Client, *mux.Server) {
 	return client, server
 }
 
-func echo(_ context.Context, r *mux.Request) *mux.Answer {
-	return &mux.Answer{
-		Code: 200, Header: mux.Header{ContentType: r.Header.ContentType, JSONBytes: r.Header.JSONBytes}, Body: bytes.Clone(r.Body),
+func echo(_ context.Context, r *protocol.Request) *protocol.Answer {
+	return &protocol.Answer{
+		Code: 200, Header: protocol.Header{ContentType: r.Header.ContentType, JSONBytes: r.Header.JSONBytes}, Body: bytes.Clone(r.Body),
 		Working: uint32(len(r.Deployment)), Waiting: uint32(r.Version.GetVersion()),
 	}
 }
 
 func TestAllFieldsRoundTrip(t *testing.T) {
-	var got *mux.Request
-	client, _ := connect(t, mux.ServerConfig{Handler: handler(func(_ context.Context, r *mux.Request) *mux.Answer {
+	var got *protocol.Request
+	client, _ := connect(t, mux.ServerConfig{Handler: handler(func(_ context.Context, r *protocol.Request) *protocol.Answer {
 		copied := *r // The server reuses the request and its body.
 		got, copied.Body = &copied, bytes.Clone(r.Body)
-		return &mux.Answer{
-			Code: 429, Header: mux.Header{ContentType: "a/b", ContentEncoding: "gzip", JSONBytes: 3}, Body: []byte("answer"),
+		return &protocol.Answer{
+			Code: 429, Header: protocol.Header{ContentType: "a/b", ContentEncoding: "gzip", JSONBytes: 3}, Body: []byte("answer"),
 			Untouched: true, RetryAfter: 2, Working: 5, Waiting: 7, Allow: "GET", Took: 8 * time.Millisecond,
 		}
 	})})
 	version := &weirv1.ServedVersion{Model: "digits", Version: 3, Prefix: "models/digits/3", Digest: "abc"}
-	want := mux.Request{
-		Deployment: "digits", Named: "champion", Version: version, Protocol: mux.GRPC, Method: "POST", Path: "ModelInfer",
-		Header: mux.Header{ContentType: "x/y", ContentEncoding: "deflate", AcceptEncoding: "gzip", JSONBytes: -1},
+	want := protocol.Request{
+		Deployment: "digits", Named: "champion", Version: version, Protocol: protocol.GRPC, Method: "POST", Path: "ModelInfer",
+		Header: protocol.Header{ContentType: "x/y", ContentEncoding: "deflate", AcceptEncoding: "gzip", JSONBytes: -1},
 		Body:   []byte("question"), Prediction: "token", Keep: true, Shadow: true,
 	}
 	for range 2 { // The second request reuses the first one's template.
@@ -90,8 +90,8 @@ func TestAllFieldsRoundTrip(t *testing.T) {
 		if fmt.Sprint(*got) != fmt.Sprint(want) {
 			t.Errorf("got  %+v\nwant %+v", *got, want)
 		}
-		want := mux.Answer{
-			Code: 429, Header: mux.Header{ContentType: "a/b", ContentEncoding: "gzip", JSONBytes: 3}, Body: []byte("answer"),
+		want := protocol.Answer{
+			Code: 429, Header: protocol.Header{ContentType: "a/b", ContentEncoding: "gzip", JSONBytes: 3}, Body: []byte("answer"),
 			Untouched: true, RetryAfter: 2, Working: 5, Waiting: 7, Allow: "GET", Took: 8 * time.Millisecond,
 		}
 		if fmt.Sprint(*a) != fmt.Sprint(want) {
@@ -109,7 +109,7 @@ func TestResponsesMatchConcurrentRequests(t *testing.T) {
 			for j := range 60 {
 				name := strings.Repeat("n", 1+i*60+j)
 				body := bytes.Repeat([]byte{byte(i), byte(j)}, (j%7)*(j%7)*(i%5)*700)
-				a, err := client.Answer(t.Context(), &mux.Request{Deployment: name, Header: mux.Header{JSONBytes: j}, Body: body})
+				a, err := client.Answer(t.Context(), &protocol.Request{Deployment: name, Header: protocol.Header{JSONBytes: j}, Body: body})
 				if err != nil || !bytes.Equal(a.Body, body) || a.Header.JSONBytes != j || int(a.Working) != len(name) {
 					t.Errorf("%d.%d: %v, %d bytes, want %d", i, j, err, len(a.Body), len(body))
 					return
@@ -126,11 +126,11 @@ func TestSmallRequestsDoNotWaitForLargeOnes(t *testing.T) {
 	large := make([]byte, 64<<20)
 	done := make(chan error, 1)
 	go func() {
-		_, err := client.Answer(t.Context(), &mux.Request{Body: large})
+		_, err := client.Answer(t.Context(), &protocol.Request{Body: large})
 		done <- err
 	}()
 	for n := 0; ; n++ {
-		if _, err := client.Answer(t.Context(), &mux.Request{Body: []byte("small")}); err != nil {
+		if _, err := client.Answer(t.Context(), &protocol.Request{Body: []byte("small")}); err != nil {
 			t.Fatal(err)
 		}
 		select {
@@ -147,7 +147,7 @@ func TestSmallRequestsDoNotWaitForLargeOnes(t *testing.T) {
 func TestDeadlinesAndCancellationPropagate(t *testing.T) {
 	done := make(chan error, 1)
 	started := make(chan struct{}, 1)
-	client, _ := connect(t, mux.ServerConfig{Handler: handler(func(ctx context.Context, r *mux.Request) *mux.Answer {
+	client, _ := connect(t, mux.ServerConfig{Handler: handler(func(ctx context.Context, r *protocol.Request) *protocol.Answer {
 		started <- struct{}{}
 		if _, ok := ctx.Deadline(); ok != (r.Path == "deadline") {
 			t.Errorf("%s: has a deadline: %v", r.Path, ok)
@@ -158,7 +158,7 @@ func TestDeadlinesAndCancellationPropagate(t *testing.T) {
 	})})
 	ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 	defer cancel()
-	if _, err := client.Answer(ctx, &mux.Request{Path: "deadline"}); !errors.Is(err, context.DeadlineExceeded) && err != nil {
+	if _, err := client.Answer(ctx, &protocol.Request{Path: "deadline"}); !errors.Is(err, context.DeadlineExceeded) && err != nil {
 		t.Error(err)
 	}
 	select {
@@ -171,7 +171,7 @@ func TestDeadlinesAndCancellationPropagate(t *testing.T) {
 		<-started
 		cancel()
 	}()
-	if _, err := client.Answer(ctx, &mux.Request{Path: "cancel"}); !errors.Is(err, context.Canceled) {
+	if _, err := client.Answer(ctx, &protocol.Request{Path: "cancel"}); !errors.Is(err, context.Canceled) {
 		t.Error(err)
 	}
 	if err := <-done; !errors.Is(err, context.Canceled) {
@@ -184,7 +184,7 @@ func TestMemoryLimitRejectsImmediately(t *testing.T) {
 	started := make(chan struct{})
 	client, _ := connect(t, mux.ServerConfig{
 		Limiter: mux.NewMemoryLimiter(1 << 20), MaxBodyBytes: 2 << 20,
-		Handler: handler(func(ctx context.Context, r *mux.Request) *mux.Answer {
+		Handler: handler(func(ctx context.Context, r *protocol.Request) *protocol.Answer {
 			if len(r.Body) > mux.SmallBytes {
 				started <- struct{}{}
 				<-open
@@ -194,12 +194,12 @@ func TestMemoryLimitRejectsImmediately(t *testing.T) {
 	})
 	first := make(chan error, 1)
 	go func() {
-		_, err := client.Answer(t.Context(), &mux.Request{Body: make([]byte, 800<<10)})
+		_, err := client.Answer(t.Context(), &protocol.Request{Body: make([]byte, 800<<10)})
 		first <- err
 	}()
 	<-started
 	for size, want := range map[int]int{800 << 10: 429, 3 << 20: 413, 10 << 10: 200} {
-		a, err := client.Answer(t.Context(), &mux.Request{Body: make([]byte, size)})
+		a, err := client.Answer(t.Context(), &protocol.Request{Body: make([]byte, size)})
 		if err != nil || a.Code != want || a.Untouched != (want == 429) {
 			t.Errorf("%d bytes: %v, %+v", size, err, a)
 		}
@@ -209,7 +209,7 @@ func TestMemoryLimitRejectsImmediately(t *testing.T) {
 		t.Error(err)
 	}
 	go func() { <-started }()
-	if a, err := client.Answer(t.Context(), &mux.Request{Body: make([]byte, 800<<10)}); err != nil || a.Code != 200 {
+	if a, err := client.Answer(t.Context(), &protocol.Request{Body: make([]byte, 800<<10)}); err != nil || a.Code != 200 {
 		t.Errorf("after the memory was released: %v", err)
 	}
 }
@@ -217,7 +217,7 @@ func TestMemoryLimitRejectsImmediately(t *testing.T) {
 // In-flight requests fail with ErrBroken when the connection breaks, and the next request reconnects.
 func TestBrokenConnectionFailsCallsAndReconnects(t *testing.T) {
 	var conns []net.Conn
-	server := mux.NewServer(mux.ServerConfig{Limiter: mux.NewMemoryLimiter(1 << 20), Logger: slog.New(slog.DiscardHandler), Handler: handler(func(ctx context.Context, r *mux.Request) *mux.Answer {
+	server := mux.NewServer(mux.ServerConfig{Limiter: mux.NewMemoryLimiter(1 << 20), Logger: slog.New(slog.DiscardHandler), Handler: handler(func(ctx context.Context, r *protocol.Request) *protocol.Answer {
 		if r.Path == "die" {
 			conns[0].Close()
 			<-ctx.Done()
@@ -234,10 +234,10 @@ func TestBrokenConnectionFailsCallsAndReconnects(t *testing.T) {
 		return conn, err
 	}})
 	defer client.Close()
-	if _, err := client.Answer(t.Context(), &mux.Request{Path: "die"}); !errors.Is(err, mux.ErrBroken) {
+	if _, err := client.Answer(t.Context(), &protocol.Request{Path: "die"}); !errors.Is(err, mux.ErrBroken) {
 		t.Errorf("got %v, want ErrBroken", err)
 	}
-	if _, err := client.Answer(t.Context(), &mux.Request{}); err != nil || len(conns) != 2 {
+	if _, err := client.Answer(t.Context(), &protocol.Request{}); err != nil || len(conns) != 2 {
 		t.Errorf("after reconnecting: %v, %d connections", err, len(conns))
 	}
 }
@@ -245,14 +245,14 @@ func TestBrokenConnectionFailsCallsAndReconnects(t *testing.T) {
 // Shutdown completes the requests in flight.
 func TestShutdownCompletesInFlightRequests(t *testing.T) {
 	started, open := make(chan struct{}), make(chan struct{})
-	client, server := connect(t, mux.ServerConfig{Handler: handler(func(ctx context.Context, r *mux.Request) *mux.Answer {
+	client, server := connect(t, mux.ServerConfig{Handler: handler(func(ctx context.Context, r *protocol.Request) *protocol.Answer {
 		started <- struct{}{}
 		<-open
 		return echo(ctx, r)
 	})})
 	done := make(chan error, 1)
 	go func() {
-		_, err := client.Answer(t.Context(), &mux.Request{})
+		_, err := client.Answer(t.Context(), &protocol.Request{})
 		done <- err
 	}()
 	<-started
@@ -289,7 +289,7 @@ func (f *frozenConn) Close() error {
 // The client waits for a slow process, but disconnects from a hung one.
 func TestKeepaliveDetectsHungProcess(t *testing.T) {
 	compute := make(chan struct{})
-	server := mux.NewServer(mux.ServerConfig{Limiter: mux.NewMemoryLimiter(1 << 20), Logger: slog.New(slog.DiscardHandler), Handler: handler(func(ctx context.Context, r *mux.Request) *mux.Answer {
+	server := mux.NewServer(mux.ServerConfig{Limiter: mux.NewMemoryLimiter(1 << 20), Logger: slog.New(slog.DiscardHandler), Handler: handler(func(ctx context.Context, r *protocol.Request) *protocol.Answer {
 		if r.Path == "compute" {
 			<-compute
 		}
@@ -308,7 +308,7 @@ func TestKeepaliveDetectsHungProcess(t *testing.T) {
 	defer client.Close()
 	done := make(chan error, 1)
 	go func() {
-		_, err := client.Answer(t.Context(), &mux.Request{Path: "compute"})
+		_, err := client.Answer(t.Context(), &protocol.Request{Path: "compute"})
 		done <- err
 	}()
 	select {
@@ -321,7 +321,7 @@ func TestKeepaliveDetectsHungProcess(t *testing.T) {
 		t.Fatalf("slow request: %v", err)
 	}
 	conn.frozen.Store(true)
-	if _, err := client.Answer(t.Context(), &mux.Request{}); !errors.Is(err, mux.ErrBroken) {
+	if _, err := client.Answer(t.Context(), &protocol.Request{}); !errors.Is(err, mux.ErrBroken) {
 		t.Errorf("hung process: got %v, want ErrBroken", err)
 	}
 }

@@ -75,7 +75,7 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 type serverConn struct {
 	server    *Server
 	out       *frameWriter[responseTemplate]
-	templates []*Request // request templates by template index; immutable
+	templates []*protocol.Request // request templates by template index; immutable
 
 	// idle passes a request to a worker goroutine that is waiting for one.
 	idle chan serverCall
@@ -87,7 +87,7 @@ type serverConn struct {
 // serverCall is a received request with its context.
 type serverCall struct {
 	*RequestContext
-	request Request
+	request protocol.Request
 	id      uint32
 	content []byte // pooled buffer that backs the body
 }
@@ -192,7 +192,7 @@ func (c *serverConn) read(ctx context.Context, conn io.Reader, wg *sync.WaitGrou
 
 // runWorker handles a request, and then further ones from c.idle until ctx is done.
 func (c *serverConn) runWorker(ctx context.Context, sc serverCall) {
-	request := new(Request)
+	request := new(protocol.Request)
 	for {
 		*request = sc.request
 		response := c.server.cfg.Handler.Answer(sc.RequestContext, request)
@@ -204,7 +204,7 @@ func (c *serverConn) runWorker(ctx context.Context, sc serverCall) {
 			c.send(sc.id, response)
 			PutBuffer(sc.content)
 		} else { // The call was canceled, but the handler may still reference the request.
-			request = new(Request)
+			request = new(protocol.Request)
 		}
 		select {
 		case sc = <-c.idle:
@@ -214,7 +214,7 @@ func (c *serverConn) runWorker(ctx context.Context, sc serverCall) {
 	}
 }
 
-func (c *serverConn) send(id uint32, sc *Answer) {
+func (c *serverConn) send(id uint32, sc *protocol.Answer) {
 	c.out.sendMessage(templateOfResponse(sc), header{
 		request: id, jsonBytes: int32(sc.Header.JSONBytes), a: sc.Working, b: sc.Waiting, time: micros(sc.Took),
 	}, responseContent(sc))

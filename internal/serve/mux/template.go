@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // requestTemplate holds the fields that many requests share. A template is sent once per connection and then referred
@@ -15,14 +16,14 @@ import (
 type requestTemplate struct {
 	deployment, requestedVersion                 string
 	version                                      *weirv1.ServedVersion
-	protocol                                     Protocol
+	protocol                                     protocol.Transport
 	method, path                                 string
 	contentType, contentEncoding, acceptEncoding string
 	keepColumns                                  string
 	logRequest, shadow, track, returnRecords     bool
 }
 
-func templateOfRequest(r *Request) requestTemplate {
+func templateOfRequest(r *protocol.Request) requestTemplate {
 	return requestTemplate{
 		r.Deployment, r.Named, r.Version, r.Protocol, r.Method, r.Path,
 		r.Header.ContentType, r.Header.ContentEncoding, r.Header.AcceptEncoding, r.KeepColumns, r.Keep, r.Shadow, r.Track, r.ReturnRecords,
@@ -38,11 +39,11 @@ func (t requestTemplate) encode() proto.Message {
 	}
 }
 
-func decodeRequest(f *weirv1.RequestForm) *Request {
-	return &Request{
-		Deployment: f.GetDeployment(), Named: f.GetNamed(), Version: f.GetVersion(), Protocol: Protocol(f.GetProtocol()),
+func decodeRequest(f *weirv1.RequestForm) *protocol.Request {
+	return &protocol.Request{
+		Deployment: f.GetDeployment(), Named: f.GetNamed(), Version: f.GetVersion(), Protocol: protocol.Transport(f.GetProtocol()),
 		Method: f.GetMethod(), Path: f.GetPath(),
-		Header:      Header{ContentType: f.GetContentType(), ContentEncoding: f.GetContentEncoding(), AcceptEncoding: f.GetAcceptEncoding()},
+		Header:      protocol.Header{ContentType: f.GetContentType(), ContentEncoding: f.GetContentEncoding(), AcceptEncoding: f.GetAcceptEncoding()},
 		KeepColumns: f.GetKeepColumns(), Keep: f.GetKeep(), Shadow: f.GetShadow(), Track: f.GetTrack(), ReturnRecords: f.GetReturnRecords(),
 	}
 }
@@ -57,7 +58,7 @@ type responseTemplate struct {
 	hasRecords                   bool
 }
 
-func templateOfResponse(a *Answer) responseTemplate {
+func templateOfResponse(a *protocol.Answer) responseTemplate {
 	return responseTemplate{a.Code, a.Header.ContentType, a.Header.ContentEncoding, a.Allow, a.Untouched, a.RetryAfter, len(a.Records) > 0}
 }
 
@@ -69,7 +70,7 @@ func (t responseTemplate) encode() proto.Message {
 }
 
 // responseContent returns the content of a response's frames. See weirv1.AnswerForm.HasRecords.
-func responseContent(a *Answer) []byte {
+func responseContent(a *protocol.Answer) []byte {
 	if len(a.Records) == 0 {
 		return a.Body
 	}
@@ -77,7 +78,7 @@ func responseContent(a *Answer) []byte {
 }
 
 // cutRecords reverses responseContent. A malformed body is left as it is, without records.
-func cutRecords(a *Answer) {
+func cutRecords(a *protocol.Answer) {
 	if end := len(a.Body) - 4; a.Records != nil && end >= 0 {
 		if start := end - int(binary.LittleEndian.Uint32(a.Body[end:])); start >= 0 {
 			a.Body, a.Records = a.Body[:start], a.Body[start:end]
@@ -86,14 +87,14 @@ func cutRecords(a *Answer) {
 }
 
 // decodeResponse returns a template. Its Records are empty but not nil if responses have records.
-func decodeResponse(f *weirv1.AnswerForm) *Answer {
+func decodeResponse(f *weirv1.AnswerForm) *protocol.Answer {
 	var records []byte
 	if f.GetHasRecords() {
 		records = []byte{}
 	}
-	return &Answer{
+	return &protocol.Answer{
 		Records: records,
-		Code:    int(f.GetCode()), Header: Header{ContentType: f.GetContentType(), ContentEncoding: f.GetContentEncoding()},
+		Code:    int(f.GetCode()), Header: protocol.Header{ContentType: f.GetContentType(), ContentEncoding: f.GetContentEncoding()},
 		Allow: f.GetAllow(), Untouched: f.GetUntouched(), RetryAfter: int(f.GetRetryAfter()),
 	}
 }

@@ -178,7 +178,7 @@ func (t *Table) readRemote(ctx context.Context, shard int, l *lookup, dst []floa
 // request sends a lookup to the copies of a shard until one responds. It starts with the copy in this process's own
 // replica, which spreads the lookups as evenly as the requests.
 func (t *Table) request(ctx context.Context, shard int, keys []uint64) ([]byte, error) {
-	r := &mux.Request{Protocol: protocol.Lookup, Version: t.Version, Header: mux.Header{JSONBytes: -1}, Body: encodeLookup(t.Index, keys)}
+	r := &protocol.Request{Protocol: protocol.Lookup, Version: t.Version, Header: protocol.Header{JSONBytes: -1}, Body: encodeLookup(t.Index, keys)}
 	current := t.Peers.pool.Load()
 	problem := "no process that holds it is reachable"
 	first := max(slices.IndexFunc(current.peers, func(p *peer) bool { return p.slot == current.slot-t.Part.Index+shard }), 0)

@@ -19,7 +19,6 @@ import (
 	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/model/rowfile"
 	"github.com/weir-ml/weir/internal/model/sparse"
-	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/serve/protocol"
 )
@@ -65,7 +64,7 @@ func encodeLookup(table int, keys []uint64) []byte {
 }
 
 // Respond serves a lookup from a part of a model's tables.
-func Respond(ctx context.Context, readers []model.RowReader, tables []model.Table, part Part, request []byte) (*mux.Answer, error) {
+func Respond(ctx context.Context, readers []model.RowReader, tables []model.Table, part Part, request []byte) (*protocol.Answer, error) {
 	n, table := len(request)/8, uint32(0)
 	if len(request)%8 == 4 {
 		request, table = request[:8*n], binary.LittleEndian.Uint32(request[8*n:])
@@ -89,5 +88,5 @@ func Respond(ctx context.Context, readers []model.RowReader, tables []model.Tabl
 	if err := rows.ReadRows(ctx, buffer[:n*dimension], keys, func(i int) { body[4*n*dimension+i] = 1 }); err != nil {
 		return nil, err
 	}
-	return &mux.Answer{Code: http.StatusOK, Header: mux.Header{JSONBytes: -1}, Body: body}, nil
+	return &protocol.Answer{Code: http.StatusOK, Header: protocol.Header{JSONBytes: -1}, Body: body}, nil
 }

@@ -61,7 +61,7 @@ type responder struct {
 	part Part
 }
 
-func (s responder) Answer(ctx context.Context, r *mux.Request) *mux.Answer {
+func (s responder) Answer(ctx context.Context, r *protocol.Request) *protocol.Answer {
 	a, err := Respond(ctx, []model.RowReader{s.rows}, []model.Table{{Dimension: dimension}}, s.part, r.Body)
 	if err != nil {
 		return protocol.Errorf(http.StatusBadRequest, "%v", err).Response()

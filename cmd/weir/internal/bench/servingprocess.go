@@ -14,10 +14,10 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve"
 	"github.com/weir-ml/weir/serve/front"
 	"github.com/weir-ml/weir/serve/gateway"
+	"github.com/weir-ml/weir/serve/protocol"
 )
 
 func openDirStore(ctx context.Context, dir string) (blob.Store, error) {
@@ -80,8 +80,8 @@ func serveFashion(ctx context.Context, listener net.Listener, dir string, slots 
 // constantHandler returns a fixed response without running a model.
 type constantHandler struct{ response []byte }
 
-func (h constantHandler) Answer(context.Context, *mux.Request) *mux.Answer {
-	return &mux.Answer{Code: http.StatusOK, Header: mux.Header{ContentType: "application/octet-stream", JSONBytes: -1}, Body: h.response}
+func (h constantHandler) Answer(context.Context, *protocol.Request) *protocol.Answer {
+	return &protocol.Answer{Code: http.StatusOK, Header: protocol.Header{ContentType: "application/octet-stream", JSONBytes: -1}, Body: h.response}
 }
 
 // staticSession is a task session without a coordinator. It supplies preset orders and discards reports.
