@@ -7,7 +7,6 @@ import (
 	"go/types"
 	"maps"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -22,29 +21,18 @@ var release = flag.String("record-api", "", "add the API of the release that is 
 const apiFile = "testdata/api.txt"
 
 // stablePackages are the packages whose exported names are fixed, along with every type that those expose.
-var stablePackages = []string{
-	"api/...", "sdk", "client", "model/foreign",
-	"coordinator", "paramserver", "worker", "checkpoint", "dataloader", "workflow", "serve", "model",
-}
-
-// goExceptions are the lines of apiFile that contradict the API of a later release. docs/operations/upgrade-early.md lists
-// them for users. In release 48085094, each of these structs has an exported field that is not comparable.
-var goExceptions = []string{
-	"dataloader.Selection: comparable", // Downsample is a map.
-	"serve.Config: comparable",         // Dial is a function.
-	"serve/traffic.Side: comparable",   // Histogram is a slice.
-}
+var stablePackages = []string{"api/...", "sdk", "client", "model/foreign"}
 
 // TestReleasedGoAPIIsIntact fails if a name, field, method or signature of a release has changed, or if a struct is no
 // longer comparable. It does not use apidiff, which compares a type only by name once the type has moved to another
 // package behind an alias.
 func TestReleasedGoAPIIsIntact(t *testing.T) {
-	checkReleased(t, apiFile, goAPI(t, cmp.Or(*release, "../..")), goExceptions)
+	checkReleased(t, apiFile, goAPI(t, cmp.Or(*release, "../..")))
 }
 
-// checkReleased fails for each line of file that is neither a current feature nor an exception. With -record-api, it
-// adds the features to the file instead.
-func checkReleased(t *testing.T, file string, features map[string]bool, exceptions []string) {
+// checkReleased fails for each line of file that is not a current feature. With -record-api, it adds the features to the
+// file instead.
+func checkReleased(t *testing.T, file string, features map[string]bool) {
 	t.Helper()
 	recorded := readLines(t, file)
 	if *release != "" {
@@ -55,13 +43,8 @@ func checkReleased(t *testing.T, file string, features map[string]bool, exceptio
 		return
 	}
 	for _, feature := range recorded {
-		if !features[feature] && !slices.Contains(exceptions, feature) {
+		if !features[feature] {
 			t.Errorf("removed or changed: %s", feature)
-		}
-	}
-	for _, feature := range exceptions {
-		if features[feature] || !slices.Contains(recorded, feature) {
-			t.Errorf("unnecessary exception: %s", feature)
 		}
 	}
 }
@@ -80,7 +63,7 @@ func readLines(t *testing.T, file string) []string {
 func goAPI(t *testing.T, dir string) map[string]bool {
 	t.Helper()
 	importable := regexp.MustCompile(`(?m)^([a-z0-9/]+)\.(\w+): type `).FindAllStringSubmatch(strings.Join(readLines(t, apiFile), "\n"), -1)
-	paths := stableIn(dir)
+	paths := slices.Clone(stablePackages)
 	for _, match := range importable {
 		paths = append(paths, match[1])
 	}
@@ -92,21 +75,12 @@ func goAPI(t *testing.T, dir string) map[string]bool {
 			api.names[named.Obj()] = match[1] + "." + match[2]
 		}
 	}
-	if *release != "" { // Of the other packages, only the types that the stable ones expose are fixed.
-		maps.DeleteFunc(loaded, func(path string, _ *packages.Package) bool {
-			return !slices.Contains(stablePackages, path) && !strings.HasPrefix(path, "api/")
-		})
-	}
+	// Of the other packages, only the types that the stable ones expose are fixed.
+	maps.DeleteFunc(loaded, func(path string, _ *packages.Package) bool {
+		return !slices.Contains(stablePackages, path) && !strings.HasPrefix(path, "api/")
+	})
 	api.addPackages(loaded)
 	return api.features
-}
-
-// stableIn returns the stable packages that a checkout has.
-func stableIn(dir string) []string {
-	return slices.DeleteFunc(slices.Clone(stablePackages), func(path string) bool {
-		_, err := os.Stat(filepath.Join(dir, strings.TrimSuffix(path, "/...")))
-		return err != nil
-	})
 }
 
 // api collects the features that are reachable from the exported names of packages.

@@ -31,7 +31,7 @@ var areas = []area{
 	{"data", "dataloader internal/data", "platform model"},
 	{"checkpoint", "checkpoint internal/checkpoint/loopfiles", "platform model"},
 	{"training", "training internal/transport/relay", "platform model"},
-	{"slurm", "slurm internal/slurm", ""},
+	{"slurm", "internal/slurm", ""},
 	{"inference", "internal/serve serve/internal serve/protocol serve/traffic", "platform model"},
 	{"workflow", "workflow internal/training/fork internal/training/settings", "model data training slurm inference"},
 	{"runtime", "internal/runtime internal/checkpoint internal/training", "platform model data checkpoint training inference workflow"},

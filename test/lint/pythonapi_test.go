@@ -23,5 +23,5 @@ func TestReleasedPythonAPIIsIntact(t *testing.T) {
 	for line := range strings.Lines(string(output)) {
 		features[strings.TrimSpace(line)] = true
 	}
-	checkReleased(t, "testdata/python_api.txt", features, nil)
+	checkReleased(t, "testdata/python_api.txt", features)
 }
