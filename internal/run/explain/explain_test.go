@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/internal/blob"
 )
 
 var noon = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
@@ -99,6 +100,13 @@ func TestFailureReportsRootCause(t *testing.T) {
 			"a learning rate that is too high",
 			Facts{Run: failedRun(&weirv1.Step{Name: "train", Operator: "train", Config: `{"optimizer": {"rate": 0.3}}`}, &weirv1.Failure{Attempt: 1, Task: task("train/1/ps/0/1", 9, &weirv1.Exit{Code: 1, Permanent: true, Message: "the gradient is not finite"})}), ErrorLine: -1},
 			kindNonFinite, "train failed: the gradient is not finite", "weir run retry 7 --set train.optimizer.learning_rate=0.03",
+		},
+		{
+			"a lost checkpoint",
+			Facts{ErrorLine: -1, Run: failedRun(&weirv1.Step{Name: "train", Operator: "train"}, &weirv1.Failure{
+				Attempt: 1, Message: blob.Remedy("checkpoints/a"), Task: task("train/1/ps/0/1", 9, &weirv1.Exit{Code: 1, Permanent: true, Message: "not found"}),
+			})},
+			kindExit, "train failed: not found", "weir submit --from-run 7 --fresh",
 		},
 		{
 			"a command whose node has restarted",
