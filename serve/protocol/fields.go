@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"fmt"
 	"strconv"
 	"strings"
 )
@@ -47,7 +48,7 @@ func (r *reader) mustBe(field, want string) error {
 	if len(value) > 60 {
 		value, ellipsis = value[:60], "…"
 	}
-	return Errorf(codeBadRequest, "invalid request: %s must be %s, got %s%s", field, want, value, ellipsis)
+	return valueErrorf(fmt.Sprintf("%s must be %s, got %s%s", field, want, value, ellipsis), "invalid request")
 }
 
 // stringField reads a field that must be a string.

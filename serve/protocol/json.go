@@ -7,7 +7,8 @@ import (
 )
 
 // reader is a single-pass JSON parser. It accepts the same input as encoding/json, plus NaN and Infinity, which Python
-// emits.
+// emits. Package jsontext rejects those, and needs 1.8 to 2 times the CPU time for a record or a tensor, and 1.3 times for
+// strings with escapes.
 type reader struct {
 	text  []byte
 	pos   int

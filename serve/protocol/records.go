@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/text/datetime"
@@ -167,7 +166,7 @@ func (rr *recordReader) readField(name []byte) (err error) {
 	if err = rr.readRecord(t); err == nil {
 		return nil
 	}
-	problem := strings.TrimPrefix(err.Error(), "invalid request: ")
+	problem := err.Error()
 	if invalid := (*StatusError)(nil); errors.As(err, &invalid) {
 		problem = cmp.Or(invalid.problem, problem)
 	}
