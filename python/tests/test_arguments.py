@@ -42,8 +42,9 @@ def test_train():
 
 
 def test_constructor_keeps_its_learning_rate():
-    settings = request("train", WithLearningRate, "clicks@1", learning_rate=0.5, settings={"train.optimizer.learning_rate": 0.1})["settings"]
-    assert settings == {"train.optimizer.learning_rate": 0.1, "train.model.arguments": {"learning_rate": 0.5}}
+    optimizer = {"train.optimizer.learning_rate": 0.1}
+    settings = request("train", WithLearningRate, "clicks@1", learning_rate=0.5, settings=optimizer)["settings"]
+    assert settings == {**optimizer, "train.model.arguments": {"learning_rate": 0.5}}
 
 
 def test_submit():

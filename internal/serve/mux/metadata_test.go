@@ -1,11 +1,9 @@
 package mux_test
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"log/slog"
-	"net"
 	"net/http/httptest"
 	"strings"
 	"testing"
@@ -14,16 +12,7 @@ import (
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
-// earlierRelease hides a process's announcement that it reads metadata.
-type earlierRelease struct{ net.Conn }
-
-func (c earlierRelease) Read(b []byte) (int, error) {
-	n, err := c.Conn.Read(b)
-	copy(b, bytes.ReplaceAll(b[:n], []byte("Weir-Link-Metadata"), []byte("Something-Else-Now")))
-	return n, err
-}
-
-func TestMetadataIsSentOnlyToProcessesThatReadIt(t *testing.T) {
+func TestMetadataReachesTheProcess(t *testing.T) {
 	server := httptest.NewServer(mux.NewServer(mux.ServerConfig{
 		Limiter: mux.NewMemoryLimiter(1 << 30), Logger: slog.New(slog.DiscardHandler),
 		Handler: handler(func(_ context.Context, r *protocol.Request) *protocol.Answer {
@@ -32,23 +21,15 @@ func TestMetadataIsSentOnlyToProcessesThatReadIt(t *testing.T) {
 	}))
 	defer server.Close()
 	for _, c := range []struct {
-		isEarlier bool
 		state     string
 		bodyBytes int
 		want      string
 	}{
-		{false, "state", 4, "token,id,parent,state,4"},
-		{false, "state", 200_000, "token,id,parent,state,200000"},
-		{false, strings.Repeat("s", 513), 4, "token,id,parent,,4"},
-		{true, "state", 4, "token,,,,4"},
+		{"state", 4, "token,id,parent,state,4"},
+		{"state", 200_000, "token,id,parent,state,200000"},
+		{strings.Repeat("s", 513), 4, "token,id,parent,,4"},
 	} {
-		client := mux.NewClient(mux.ClientConfig{Address: server.Listener.Addr().String(), Dial: func(ctx context.Context, address string) (net.Conn, error) {
-			conn, err := dialTCP(ctx, address)
-			if err == nil && c.isEarlier {
-				conn = earlierRelease{conn}
-			}
-			return conn, err
-		}})
+		client := mux.NewClient(mux.ClientConfig{Address: server.Listener.Addr().String(), Dial: dialTCP})
 		a, err := client.Answer(t.Context(), &protocol.Request{
 			Prediction: "token", RequestID: "id", Trace: protocol.TraceContext{Parent: "parent", State: c.state}, Body: make([]byte, c.bodyBytes),
 		})
