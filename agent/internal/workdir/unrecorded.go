@@ -51,7 +51,7 @@ func (r *rewriter) checkRecorded(ctx context.Context, path string, isExpected fu
 		return
 	}
 	for _, file := range slices.Concat(visible, hidden) {
-		if !isExpected(file) && filepath.Base(file) != "_SUCCESS" { // Earlier clients do not record this marker.
+		if !isExpected(file) && filepath.Base(file) != "_SUCCESS" { // A stored run may not have recorded this marker.
 			r.unverified = file + " was not recorded at submission, so changes to it would go unnoticed; pass it as a separate input"
 			return
 		}

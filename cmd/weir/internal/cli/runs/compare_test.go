@@ -14,6 +14,7 @@ func TestComparisonReportsOmittedRuns(t *testing.T) {
 		for i := range runs {
 			c.Runs = append(c.Runs, &weirv1.RunSummary{Number: uint64(i)})
 			c.Metrics[0].Values = append(c.Metrics[0].Values, float64(i))
+			c.Ranking = append(c.Ranking, uint32(i))
 		}
 		var out strings.Builder
 		if err := printComparison(&out, c); err != nil {
