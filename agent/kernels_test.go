@@ -13,7 +13,7 @@ import (
 func TestWorkersPinKernels(t *testing.T) {
 	r := &runner{
 		addresses: func() []string { return nil }, authority: func() string { return "" },
-		cfg: Config{Environment: []string{plugin.PinnedVariable + "=", "OPENBLAS_CORETYPE=Zen"}},
+		cfg: Config{Environment: []string{plugin.NativeKernels, "OPENBLAS_CORETYPE=Zen"}},
 	}
 	launch, err := r.prepare(t.Context(), &weirv1.TaskSpec{Role: weirv1.Role_ROLE_WORKER}, new(workdir.Dir))
 	if err != nil {

@@ -105,9 +105,9 @@ func kernelsOf(spec *weirv1.TaskSpec) kernelChoice {
 // kernelsVariable returns the variable that makes plugin.Environment apply a choice.
 func kernelsVariable(kernels kernelChoice) string {
 	if kernels == pinnedKernels {
-		return plugin.PinnedVariable + "=1"
+		return plugin.PinnedKernels
 	}
-	return plugin.PinnedVariable + "="
+	return plugin.NativeKernels
 }
 
 // ownForkServer returns the fork server for a task that uses the node's own interpreter, or nil.

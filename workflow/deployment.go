@@ -73,7 +73,7 @@ func CompileDeployment(settings string, names Names) (config string, minEdition 
 		}
 	}
 	if len(problems) > 0 {
-		// Whichever name the user wrote, clients send the stored name, because every release accepts it.
+		// Whichever name the user wrote, the CLI sends the stored name.
 		preferred := strings.NewReplacer("canary.worse", "canary.max_regression", "canary.slower", "canary.max_latency_ratio")
 		return "", 0, errors.New(preferred.Replace(wording.Display(strings.Join(problems, "; "))))
 	}

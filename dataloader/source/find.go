@@ -179,13 +179,3 @@ func Select(name string, files []*weirv1.InputFile) (selected []*weirv1.InputFil
 	}
 	return selected
 }
-
-// inDirectory reports whether name is the directory, or the bucket prefix, that directly contains file.
-func inDirectory(name, file string) bool {
-	if !bucket.IsURL(name) {
-		return filepath.Dir(file) == filepath.Clean(name)
-	}
-	dir, _, _ := strings.Cut(name, "?")
-	file, _, _ = strings.Cut(file, "?")
-	return strings.HasSuffix(dir, "/") && dir == file[:strings.LastIndex(file, "/")+1]
-}

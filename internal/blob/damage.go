@@ -17,8 +17,7 @@ import (
 // IsLost reports whether err means that an object is missing or damaged.
 func IsLost(err error) bool { return errors.Is(err, ErrNotFound) || errors.Is(err, ErrDamaged) }
 
-// Remedy returns the advice for a missing or damaged object. Runs store their failures as plain text, without a code, so
-// package explain recognizes a lost checkpoint by the words "train again with 'weir submit".
+// Remedy returns the advice for a missing or damaged object.
 func Remedy(key string) string {
 	const restore = "restore it from a copy of the store"
 	switch kind, _, _ := strings.Cut(key, "/"); kind {

@@ -9,9 +9,14 @@ import (
 	"golang.org/x/sys/cpu"
 )
 
-// PinnedVariable, if it is not empty, makes OpenBLAS and NumPy use the kernels of the instruction set that PyTorch uses. The
-// agent sets it for workers. In other processes, such as serving processes, they choose by the processor.
-const PinnedVariable = "WEIR_KERNELS_PINNED"
+// With PinnedKernels in the environment, OpenBLAS and NumPy use the kernels of the instruction set that PyTorch uses. With
+// NativeKernels, they choose by the processor. The agent pins them for workers. An agent and its tasks can be of different
+// releases, so these strings are final.
+const (
+	kernelsVariable = "WEIR_KERNELS_EDITION"
+	PinnedKernels   = kernelsVariable + "=6"
+	NativeKernels   = kernelsVariable + "=1"
+)
 
 // CapabilityVariable has the result of CapabilityFor in a worker whose step has an instruction set. The agent sets it.
 const CapabilityVariable = "WEIR_KERNELS_CAPABILITY"
@@ -25,11 +30,11 @@ const (
 // kernelSelectors are the variables by which libraries select their kernels when they are loaded.
 var kernelSelectors = []string{"ATEN_CPU_CAPABILITY", "MKL_CBWR", "ONEDNN_MAX_CPU_ISA", "OPENBLAS_CORETYPE", numpyEnabled, numpyDisabled}
 
-// pinsKernels reports whether the environment of a worker or fork server sets PinnedVariable.
+// pinsKernels reports whether the environment of a worker or fork server has PinnedKernels.
 func pinsKernels(hostEnv []string) bool {
 	for _, variable := range slices.Backward(hostEnv) {
-		if value, found := strings.CutPrefix(variable, PinnedVariable+"="); found {
-			return value != ""
+		if strings.HasPrefix(variable, kernelsVariable+"=") {
+			return variable == PinnedKernels
 		}
 	}
 	return false

@@ -40,7 +40,7 @@ func valueOf(environment []string, name string) string {
 }
 
 func TestAgentAndUserSelectTheKernels(t *testing.T) {
-	const core, native, pinning = "OPENBLAS_CORETYPE", PinnedVariable + "=", PinnedVariable + "=1"
+	const core, native, pinning = "OPENBLAS_CORETYPE", NativeKernels, PinnedKernels
 	pinned := valueOf(kernelVariables(thisProcessor(), Capability(), nil), core)
 	for name, test := range map[string]struct {
 		host       []string

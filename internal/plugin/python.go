@@ -111,7 +111,7 @@ const HugePages = "GLIBC_TUNABLES=glibc.malloc.hugetlb=1"
 
 // Environment returns the environment for a training program, derived from hostEnv. It prepends
 // packagePath, if not empty, to PYTHONPATH, and pins the instruction set to capability; see Capability.
-// hostEnv's PinnedVariable decides which libraries are pinned.
+// PinnedKernels in hostEnv pins further libraries.
 func Environment(hostEnv []string, packagePath, capability string) []string {
 	var secrets []string
 	for _, variable := range hostEnv {

@@ -270,6 +270,7 @@ func (c change) deliver(delivery *weirv1.TaskDelivery) error {
 			Message: reported.Failure.GetMessage(), Permanent: reported.Failure.GetPermanent() && topology.MayFailPermanently(o, reported.Failure),
 		}
 		o.Task.Exit.Rejected = reported.Failure.GetRejected() && c.Has(rules.NodeHealth)
+		o.Task.Exit.LostCheckpoint = reported.Failure.GetLostCheckpoint() && c.Has(rules.Chains)
 		if c.Has(rules.Memory) {
 			o.Task.Exit.NeededMemoryBytes = reported.Failure.GetNeededMemoryBytes()
 		}

@@ -4,7 +4,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -40,7 +40,7 @@ func (u *Unknown) Count() (unknown int) {
 // edition, whose responses must not change.
 func (m *Model) unknown(u *Unknown) (share float64, categories string) {
 	n := u.Count()
-	if n == 0 || (!m.isImported && !m.edition.Has(edition.EqualValues)) {
+	if n == 0 || (!m.isImported && !m.edition.Has(encoding.EqualValues)) {
 		return 0, ""
 	}
 	var names []string

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/internal/text/datetime"
 	"github.com/weir-ml/weir/model"
 )
@@ -112,7 +112,7 @@ func categoryTypes(schema *model.Schema, column string, terms []model.Term) JSON
 	}
 	// The vocabulary stores true as 1. A column of the numbers 0 and 1 is listed in schema.Quantities instead.
 	isBoolean := len(known) > 0 && !slices.ContainsFunc(known, func(v string) bool { return v != "0" && v != "1" })
-	if isBoolean && schema.Edition.Has(edition.EqualValues) && !slices.ContainsFunc(terms, func(t model.Term) bool { return t.Function != "" }) {
+	if isBoolean && schema.Edition.Has(encoding.EqualValues) && !slices.ContainsFunc(terms, func(t model.Term) bool { return t.Function != "" }) {
 		return JSONBoolean
 	}
 	return JSONString

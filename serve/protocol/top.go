@@ -11,6 +11,7 @@ import (
 
 	inferencev2 "github.com/weir-ml/weir/api/inference/v2"
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -263,7 +264,7 @@ func (m *Model) Rank(r *Request, q *Query, maxBytes int, scores []float32, unsco
 		return cmp.Or(strings.Compare(a.Name, b.Name), a.Record-b.Record)
 	})
 	canonical := strings.TrimSpace
-	if m.isImported || m.edition.Has(edition.EqualValues) {
+	if m.isImported || m.edition.Has(encoding.EqualValues) {
 		canonical = func(name string) string { return model.PlainValue(strings.TrimSpace(name)) }
 	}
 	omitted := make(map[string]bool)

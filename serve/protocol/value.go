@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/model"
 )
@@ -119,7 +120,7 @@ func (v *value) appendText(b []byte, e edition.Edition, isName bool) ([]byte, er
 	case kindString:
 		return append(b, v.text...), nil
 	case kindDecimal:
-		text := model.DecimalText(string(v.text), e.Has(edition.EqualValues))
+		text := model.DecimalText(string(v.text), e.Has(encoding.EqualValues))
 		if isName {
 			if err := cmp.Or(model.CheckDecimalName(e, text), model.CheckNumberName(e, string(v.text))); err != nil {
 				return b, err

@@ -655,9 +655,11 @@ type Exit struct {
 	LastStep uint64 `protobuf:"varint,1901,opt,name=last_step,json=lastStep,proto3" json:"last_step,omitempty"`
 	// Identifies the unhandled exception that ended a reproducible command. It is empty for an error of I/O, the network, memory
 	// or a GPU. Since log format 11.
-	Exception     string `protobuf:"bytes,2600,opt,name=exception,proto3" json:"exception,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Exception string `protobuf:"bytes,2600,opt,name=exception,proto3" json:"exception,omitempty"`
+	// The task failed because a checkpoint that it reads is missing or damaged. Since log format 12.
+	LostCheckpoint bool `protobuf:"varint,3600,opt,name=lost_checkpoint,json=lostCheckpoint,proto3" json:"lost_checkpoint,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Exit) Reset() {
@@ -807,6 +809,13 @@ func (x *Exit) GetException() string {
 		return x.Exception
 	}
 	return ""
+}
+
+func (x *Exit) GetLostCheckpoint() bool {
+	if x != nil {
+		return x.LostCheckpoint
+	}
+	return false
 }
 
 // Task is one process of a gang.
@@ -7870,7 +7879,7 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"disk_bytes\x18\xf2\x02 \x01(\x04R\tdiskBytes\x1a:\n" +
 	"\fDevicesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xcd\x04\n" +
+	"\x05value\x18\x02 \x01(\rR\x05value:\x028\x01\"\xf7\x04\n" +
 	"\x04Exit\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\x05R\x04code\x12\x16\n" +
 	"\x06signal\x18\x02 \x01(\tR\x06signal\x12\"\n" +
@@ -7894,7 +7903,8 @@ const file_weir_v1_run_proto_rawDesc = "" +
 	"\n" +
 	"fault_step\x18\xec\x0e \x01(\x04H\x00R\tfaultStep\x88\x01\x01\x12\x1c\n" +
 	"\tlast_step\x18\xed\x0e \x01(\x04R\blastStep\x12\x1d\n" +
-	"\texception\x18\xa8\x14 \x01(\tR\texceptionB\r\n" +
+	"\texception\x18\xa8\x14 \x01(\tR\texception\x12(\n" +
+	"\x0flost_checkpoint\x18\x90\x1c \x01(\bR\x0elostCheckpointB\r\n" +
 	"\v_fault_step\"\xb0\n" +
 	"\n" +
 	"\x04Task\x12\x0e\n" +

@@ -2666,9 +2666,11 @@ type TaskFailure struct {
 	// See Exit.needed_memory_bytes.
 	NeededMemoryBytes uint64 `protobuf:"varint,660,opt,name=needed_memory_bytes,json=neededMemoryBytes,proto3" json:"needed_memory_bytes,omitempty"`
 	// Set if the job must start again in another way. Since log format 12.
-	Revision      *JobRevision `protobuf:"bytes,3000,opt,name=revision,proto3" json:"revision,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Revision *JobRevision `protobuf:"bytes,3000,opt,name=revision,proto3" json:"revision,omitempty"`
+	// See Exit.lost_checkpoint.
+	LostCheckpoint bool `protobuf:"varint,3600,opt,name=lost_checkpoint,json=lostCheckpoint,proto3" json:"lost_checkpoint,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *TaskFailure) Reset() {
@@ -2748,6 +2750,13 @@ func (x *TaskFailure) GetRevision() *JobRevision {
 		return x.Revision
 	}
 	return nil
+}
+
+func (x *TaskFailure) GetLostCheckpoint() bool {
+	if x != nil {
+		return x.LostCheckpoint
+	}
+	return false
 }
 
 // Obstacle reports why a task is blocked; an empty reason means that it is unblocked. Only leaders that advertise it in
@@ -3522,7 +3531,7 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x12ownership_recorded\x18\xc2\x03 \x01(\bR\x11ownershipRecorded\x1a:\n" +
 	"\fOutputsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9f\x02\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xc9\x02\n" +
 	"\vTaskFailure\x12\x18\n" +
 	"\amessage\x18\x01 \x01(\tR\amessage\x12\x1c\n" +
 	"\tpermanent\x18\x02 \x01(\bR\tpermanent\x12\"\n" +
@@ -3530,7 +3539,8 @@ const file_weir_v1_task_proto_rawDesc = "" +
 	"\x05fence\x18\xa2\x01 \x01(\v2\x0e.weir.v1.FenceR\x05fence\x12\x1b\n" +
 	"\brejected\x18\xf2\x02 \x01(\bR\brejected\x12/\n" +
 	"\x13needed_memory_bytes\x18\x94\x05 \x01(\x04R\x11neededMemoryBytes\x121\n" +
-	"\brevision\x18\xb8\x17 \x01(\v2\x14.weir.v1.JobRevisionR\brevisionB\f\n" +
+	"\brevision\x18\xb8\x17 \x01(\v2\x14.weir.v1.JobRevisionR\brevision\x12(\n" +
+	"\x0flost_checkpoint\x18\x90\x1c \x01(\bR\x0elostCheckpointB\f\n" +
 	"\n" +
 	"_partition\"\"\n" +
 	"\bObstacle\x12\x16\n" +

@@ -14,10 +14,19 @@ import (
 // WithRemedy adds what a user can do to an error that wraps a *checkpoint.ChunkError. A running job needs none, because it
 // falls back to an earlier checkpoint.
 func WithRemedy(err error) error {
-	if chunk, ok := errors.AsType[*checkpoint.ChunkError](err); ok && !strings.Contains(err.Error(), blob.Remedy(chunk.Key)) {
+	if chunk, ok := errors.AsType[*checkpoint.ChunkError](err); ok && !errors.As(err, new(*blob.LostError)) {
 		return fmt.Errorf("%w; %s", err, blob.Remedy(chunk.Key))
 	}
 	return err
+}
+
+// IsLost reports whether err means that a part of a checkpoint is missing or damaged.
+func IsLost(err error) bool {
+	if lost, ok := errors.AsType[*blob.LostError](err); ok {
+		kind, _, _ := strings.Cut(lost.Key, "/")
+		return kind == "checkpoints" || kind == "tables" || kind == "trainings"
+	}
+	return errors.As(err, new(*checkpoint.ChunkError))
 }
 
 // Suspect records that a checkpoint seems to be damaged, so that the step cache no longer offers it.

@@ -44,8 +44,7 @@ func (f Facts) adviseFailed(c *weirv1.Cause) []*weirv1.Advice {
 			retry,
 		}
 	}
-	lostCheckpoint := strings.Contains(f.Failed.GetFailure().GetMessage(), "train again with 'weir submit") // See blob.Remedy.
-	if lostCheckpoint && f.Run.GetParent() == "" {                                                          // Any reuse would read it again.
+	if f.Failed.GetFailure().GetTask().GetExit().GetLostCheckpoint() && f.Run.GetParent() == "" { // Any reuse would read it again.
 		command := fmt.Sprintf("weir submit --from-run %d --fresh", f.Run.GetNumber())
 		return []*weirv1.Advice{{Kind: "command", Text: "Train again, because a checkpoint is lost", Command: command}, retry}
 	}

@@ -10,7 +10,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/blob"
 )
 
 var noon = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
@@ -104,7 +103,7 @@ func TestFailureReportsRootCause(t *testing.T) {
 		{
 			"a lost checkpoint",
 			Facts{ErrorLine: -1, Run: failedRun(&weirv1.Step{Name: "train", Operator: "train"}, &weirv1.Failure{
-				Attempt: 1, Message: blob.Remedy("checkpoints/a"), Task: task("train/1/ps/0/1", 9, &weirv1.Exit{Code: 1, Permanent: true, Message: "not found"}),
+				Attempt: 1, Task: task("train/1/ps/0/1", 9, &weirv1.Exit{Code: 1, LostCheckpoint: true, Permanent: true, Message: "not found"}),
 			})},
 			kindExit, "train failed: not found", "weir submit --from-run 7 --fresh",
 		},

@@ -62,6 +62,7 @@ func MergeExits(reported, seen *weirv1.Exit) *weirv1.Exit {
 	exit.Message = cmp.Or(reported.GetMessage(), exit.Message)
 	exit.Permanent = exit.Permanent || reported.GetPermanent()
 	exit.Rejected = exit.Rejected || reported.GetRejected()
+	exit.LostCheckpoint = reported.GetLostCheckpoint()
 	exit.NeededMemoryBytes = max(exit.NeededMemoryBytes, reported.GetNeededMemoryBytes())
 	return exit
 }

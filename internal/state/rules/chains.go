@@ -11,5 +11,6 @@ package rules
 //   - A new node that cannot isolate teams is closed to user code.
 //   - An old run keeps its outputs and final checkpoints; see RunArchive.thinned.
 //   - Removing a user can revoke her join tokens.
+//   - A failure records that a checkpoint is lost; see Exit.lost_checkpoint.
 //   - A run of an edition before 8 is marked as not exact.
 const Chains Rule = 12

@@ -74,8 +74,8 @@ The agent starts this process and configures it through environment variables:
   WEIR_PARENT        socket of a process that has preloaded PyTorch; empty for none
   WEIR_KERNELS_CAPABILITY
                      instruction set that the step has chosen for PyTorch
-  WEIR_KERNELS_PINNED
-                     1 if OpenBLAS and NumPy use that instruction set too
+  WEIR_KERNELS_EDITION
+                     6 if OpenBLAS and NumPy use that instruction set too
   WEIR_HOSTING       1 if a worker is also its job's parameter server
   WEIR_CORES         number of threads that compute a built-in model
   WEIR_FAULT         faults to inject, such as version=72 or stop=5s@held:9

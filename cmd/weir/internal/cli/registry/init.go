@@ -16,7 +16,6 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob/bucket"
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/security/rbac"
@@ -107,7 +106,7 @@ func writeWorkflow(ctx context.Context, directory string, opts initOptions, out,
 	if err := cmp.Or(opts.checkFirstLine(ctx, data, profile), err); err != nil {
 		return err
 	}
-	options := proposal.Options{Label: opts.label, Class: opts.class, Edition: edition.Newest, AllowsRetrieval: opts.class == "" && opts.model == ""}
+	options := proposal.Options{Label: opts.label, Class: opts.class, AllowsRetrieval: opts.class == "" && opts.model == ""}
 	p, err := options.New(data, profile)
 	if err != nil {
 		return exitcode.Wrap(exitcode.Usage, err)

@@ -78,7 +78,7 @@ func (o initOptions) chooseModel(ctx context.Context, p *proposal.Proposal, prof
 	case err != nil:
 		fmt.Fprintf(progress, "no model comparison: %v; the model was chosen from the shape of the data\n", err)
 	default:
-		p.Adopt(board, edition.Newest)
+		p.Adopt(board)
 	}
 	return nil
 }

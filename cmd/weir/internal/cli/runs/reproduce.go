@@ -17,6 +17,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/run/loops"
@@ -60,7 +61,7 @@ func reproduceRun(ctx context.Context, cmd *cobra.Command, client weirv1.Control
 	if err != nil {
 		return err
 	}
-	output.Warnings(cmd.ErrOrStderr(), response.GetWarnings())
+	output.Warnings(cmd.ErrOrStderr(), append(response.GetWarnings(), inexactReproduction(original.GetRun())...))
 	out := cmd.OutOrStdout()
 	if err := printSubmitted(out, response.GetRun(), true); err != nil {
 		return err
@@ -80,6 +81,16 @@ func reproduceRun(ctx context.Context, cmd *cobra.Command, client weirv1.Control
 		return err
 	}
 	return printResults(out, original.GetRun().GetNumber(), reproduced.GetNumber(), append(outputResults(original.GetRun(), reproduced), results...))
+}
+
+// inexactReproduction returns the warning for a run whose edition this release does not reproduce.
+func inexactReproduction(run *weirv1.Run) []string {
+	e := max(edition.Edition(run.GetEdition()), edition.First)
+	if e >= edition.Released {
+		return nil
+	}
+	return []string{fmt.Sprintf("the reproduction is not exact: run %d has edition %d, whose rules this release lacks, so results may differ",
+		run.GetNumber(), e)}
 }
 
 // result is a value of the original run and of its reproduction, formatted for display.
