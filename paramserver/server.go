@@ -27,7 +27,6 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/security/scope"
@@ -114,7 +113,7 @@ func Run(ctx context.Context, cfg Config, session Session) error {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	}
-	failure := &weirv1.TaskFailure{Message: err.Error(), Permanent: isPermanent(err), LostCheckpoint: reader.IsLost(err)}
+	failure := &weirv1.TaskFailure{Message: err.Error(), Permanent: isPermanent(err), LostCheckpoint: checkpoint.IsLost(err)}
 	if needed, ok := errors.AsType[reservationError](err); ok {
 		failure.NeededMemoryBytes = uint64(needed)
 	}

@@ -11,10 +11,10 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/checkpoint/reader"
+	"github.com/weir-ml/weir/internal/model/rowfile"
 	"github.com/weir-ml/weir/internal/runtime/imported"
 	"github.com/weir-ml/weir/internal/runtime/program"
 	"github.com/weir-ml/weir/internal/serve/route"
-	"github.com/weir-ml/weir/internal/serve/rowserver"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/serve/protocol"
@@ -70,7 +70,7 @@ func (c *modelCache) read(ctx context.Context, version *weirv1.ServedVersion, re
 		fixedBytes, tableBytes := neededBytes, int64(0)
 		for _, files := range bundle.AllRowFiles() {
 			neededBytes += part.FileBytes(files)
-			tableBytes += rowserver.Part{Count: 1}.FileBytes(files)
+			tableBytes += rowfile.Part{Count: 1}.FileBytes(files)
 		}
 		err = withTableSize(reserve(neededBytes), tableBytes, fixedBytes)
 	} else {

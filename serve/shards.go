@@ -9,6 +9,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/checkpoint/reader"
+	"github.com/weir-ml/weir/internal/model/rowfile"
 	"github.com/weir-ml/weir/internal/runtime/program"
 	"github.com/weir-ml/weir/internal/serve/rowserver"
 	"github.com/weir-ml/weir/internal/wait"
@@ -20,7 +21,7 @@ import (
 type servedRows struct {
 	local  []model.RowReader // parallel to tables
 	tables []model.Table
-	part   rowserver.Part
+	part   rowfile.Part
 	// unmap has a function for each table in row files.
 	unmap []func()
 	// chunked is the same as local for a checkpoint, and nil for an exported version.
@@ -38,9 +39,9 @@ func (r *servedRows) release() {
 }
 
 // partOf returns the part of a version's table that this process holds.
-func (c *modelCache) partOf(version *weirv1.ServedVersion, m *model.Model) (rowserver.Part, error) {
+func (c *modelCache) partOf(version *weirv1.ServedVersion, m *model.Model) (rowfile.Part, error) {
 	if version.GetShards() < 2 || len(m.Tables()) == 0 {
-		return rowserver.Part{Count: 1}, nil
+		return rowfile.Part{Count: 1}, nil
 	}
 	return c.peers.Part(int(version.Shards))
 }
@@ -55,7 +56,7 @@ func withTableSize(err error, tableBytes, fixedBytes int64) error {
 
 // newExported is newNative for an exported version whose table is large or sharded.
 func (c *modelCache) newExported(
-	ctx context.Context, version *weirv1.ServedVersion, part rowserver.Part, b *model.Bundle, m *model.Model,
+	ctx context.Context, version *weirv1.ServedVersion, part rowfile.Part, b *model.Bundle, m *model.Model,
 ) (_ *loadedModel, err error) {
 	rows := &servedRows{part: part}
 	for _, table := range b.AllRows() { // Small tables are one file with the dense parameters, so every process has all of them.
@@ -98,7 +99,7 @@ func (c *modelCache) newWithRows(
 
 // readChunked is readCheckpoint for a table that is large or sharded.
 func (c *modelCache) readChunked(
-	ctx context.Context, version *weirv1.ServedVersion, part rowserver.Part, point reader.Checkpoint, reserve func(neededBytes int64) error,
+	ctx context.Context, version *weirv1.ServedVersion, part rowfile.Part, point reader.Checkpoint, reserve func(neededBytes int64) error,
 ) (*loadedModel, int64, error) {
 	b := point.Bundle
 	if b.Spec.Catalog != nil && part.Count > 1 { // To compute the item vectors, each shard would wait for all others to load.
@@ -134,7 +135,7 @@ func (c *modelCache) readChunked(
 
 // acquireLatest returns a training job's newest loaded checkpoint that holds the given part of the table in chunks, or
 // nil. The caller must release the entry.
-func (c *modelCache) acquireLatest(trainingJob string, part rowserver.Part) (latest *cacheEntry) {
+func (c *modelCache) acquireLatest(trainingJob string, part rowfile.Part) (latest *cacheEntry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var newest model.Point

@@ -23,11 +23,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/dataloader/cache"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/kernel"
@@ -145,7 +145,7 @@ func runTask(ctx context.Context, cfg Config, session Session, o *orderState) (*
 		return &weirv1.TaskReport{Report: &weirv1.TaskReport_Failure{
 			Failure: &weirv1.TaskFailure{
 				Message: err.Error(), Permanent: IsPermanent(err) && !isGPUFailure, Rejected: dependsOnNode(err), NeededMemoryBytes: operator.NeededMemory(err),
-				LostCheckpoint: reader.IsLost(err),
+				LostCheckpoint: checkpoint.IsLost(err),
 			},
 		}}, err
 	}

@@ -17,7 +17,7 @@ import (
 type callerKey struct{}
 
 // admit authenticates a client. It returns the client's identity, or an error response if access is denied.
-func (s *Server) admit(caller auth.Caller, token, path string) (*auth.Visitor, *protocol.Answer) {
+func (s *Server) admit(caller auth.Caller, token, path string) (*protocol.Visitor, *protocol.Answer) {
 	rules := s.cfg.Rules()
 	if rules == nil || (caller.Encrypted && isHealth(path)) {
 		return nil, nil
@@ -38,7 +38,7 @@ func isHealth(path string) bool {
 	return path == "/v2/health/live" || path == "/v2/health/ready" || strings.HasPrefix(path, healthService)
 }
 
-func (s *Server) admitRequest(r *http.Request) (*auth.Visitor, *protocol.Answer) {
+func (s *Server) admitRequest(r *http.Request) (*protocol.Visitor, *protocol.Answer) {
 	caller, _ := r.Context().Value(callerKey{}).(auth.Caller)
 	return s.admit(caller, auth.Bearer(r.Header.Get("Authorization")), r.URL.Path)
 }

@@ -17,7 +17,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/weir-ml/weir/internal/serve/auth"
 	"github.com/weir-ml/weir/internal/serve/grpcstatus"
 	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/internal/serve/requestid"
@@ -48,7 +47,7 @@ type grpcCall struct {
 	r        *http.Request
 	encoding string // compression of the request messages
 	// identity is the authenticated client. See protocol.Request.
-	identity *auth.Visitor
+	identity *protocol.Visitor
 	// requestID is shared by all messages of a stream.
 	requestID string
 }

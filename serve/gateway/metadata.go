@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/serve/auth"
 	"github.com/weir-ml/weir/serve/protocol"
 )
 
@@ -48,7 +47,7 @@ func (g *Gateway) handleServer(ctx context.Context, t *table, r *protocol.Reques
 }
 
 // models lists the deployed versions that are visible to visitor.
-func models(routes *weirv1.Routes, visitor *auth.Visitor) (list []protocol.ModelState) {
+func models(routes *weirv1.Routes, visitor *protocol.Visitor) (list []protocol.ModelState) {
 	for _, route := range routes.GetRoutes() {
 		if !visitor.Sees(route.GetTeam()) {
 			continue

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/serve/auth"
 )
 
 // Transport is the protocol over which a request arrived. It determines the format of the body.
@@ -54,7 +53,7 @@ type Request struct {
 	// Shadow marks a copy for a shadow rollout. No client waits for it, and it is shed first under load.
 	Shadow bool
 	// Visitor is the authenticated client. It is nil for a client with access to all teams, such as a gateway.
-	Visitor *auth.Visitor
+	Visitor *Visitor
 }
 
 // TraceContext holds the headers traceparent and tracestate of W3C Trace Context. They identify the span that caused

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/internal/kernel/raw"
+	"github.com/weir-ml/weir/internal/model/rowfile"
 	"github.com/weir-ml/weir/internal/model/sparse"
-	"github.com/weir-ml/weir/internal/serve/rowserver"
 )
 
 // block holds the rows of a chunk that belong to a part of its table. It is immutable.
@@ -23,7 +23,7 @@ type block struct {
 	digest sparse.Digest // of the other rows, if isWhole is set
 }
 
-func newBlock(piece Piece, part rowserver.Part, dimension int) *block {
+func newBlock(piece Piece, part rowfile.Part, dimension int) *block {
 	n := 0
 	for _, key := range piece.Keys {
 		if part.Has(key) {

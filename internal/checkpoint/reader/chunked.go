@@ -8,8 +8,8 @@ import (
 
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/model/rowfile"
 	"github.com/weir-ml/weir/internal/model/sparse"
-	"github.com/weir-ml/weir/internal/serve/rowserver"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -143,7 +143,7 @@ const indexBytesPerRow = 8 + 64
 //
 // Every chunk is verified against the manifest. The model digest can be verified only if the parts are the whole tables.
 func (c Checkpoint) ReadChunked(
-	ctx context.Context, store blob.Store, part rowserver.Part, earlier []*Chunked, reserve func(ChunkedSize) error,
+	ctx context.Context, store blob.Store, part rowfile.Part, earlier []*Chunked, reserve func(ChunkedSize) error,
 ) ([]*Chunked, error) {
 	var size ChunkedSize
 	loads := make([]chunkedLoad, len(c.Model.Tables()))
@@ -195,7 +195,7 @@ type chunkedLoad struct {
 }
 
 // plan takes the blocks of unchanged chunks from the earlier table, and lists the other chunks.
-func (l *chunkedLoad) plan(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, index int, part rowserver.Part) error {
+func (l *chunkedLoad) plan(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, index int, part rowfile.Part) error {
 	d := l.table.dimension
 	for p, end := part.Overlap(len(manifest.Parts)); p < end; p++ {
 		table, err := manifest.Table(ctx, store, index, p)
@@ -221,10 +221,10 @@ func (l *chunkedLoad) plan(ctx context.Context, store blob.Store, manifest *chec
 }
 
 // fetch reads the chunks that plan has listed.
-func (l *chunkedLoad) fetch(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, part rowserver.Part) error {
+func (l *chunkedLoad) fetch(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, part rowfile.Part) error {
 	first, _ := part.Overlap(len(manifest.Parts))
 	for i, table := range l.changed {
-		partition := rowserver.Part{Index: first + i, Count: len(manifest.Parts)}
+		partition := rowfile.Part{Index: first + i, Count: len(manifest.Parts)}
 		for rows, err := range piecesOf(ctx, store, manifest, table) {
 			if err != nil {
 				return err

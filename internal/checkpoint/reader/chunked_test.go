@@ -9,8 +9,8 @@ import (
 
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/model/rowfile"
 	"github.com/weir-ml/weir/internal/model/sparse"
-	"github.com/weir-ml/weir/internal/serve/rowserver"
 )
 
 // Every version must keep its own rows while later ones update, add, move and remove them.
@@ -25,7 +25,7 @@ func TestChunkedVersionsShareAnIndexButNotTheirRows(t *testing.T) {
 			rows[key] = 1 + r.Float32()
 			piece.Values = append(piece.Values, rows[key])
 		}
-		blocks[i] = newBlock(Piece{Rows: piece}, rowserver.Part{Count: 1}, 1)
+		blocks[i] = newBlock(Piece{Rows: piece}, rowfile.Part{Count: 1}, 1)
 	}
 	for i := range chunks {
 		chunks[i] = []uint64{r.Uint64(), r.Uint64(), r.Uint64()}
@@ -76,7 +76,7 @@ func TestOmittedRowsAreNotServed(t *testing.T) {
 	}
 	manifests, wants, keys := writeHistory(t, store)
 	r := rand.New(rand.NewPCG(5, 6))
-	for _, part := range []rowserver.Part{{Count: 1}, {Index: 1, Count: 3}} {
+	for _, part := range []rowfile.Part{{Count: 1}, {Index: 1, Count: 3}} {
 		keys := slices.DeleteFunc(slices.Clone(keys), func(key uint64) bool { return !part.Has(key) })
 		earlier, numShared := new(Chunked), 0
 		for i := range 3 * len(manifests) {

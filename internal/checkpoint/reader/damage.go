@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/blob"
@@ -18,15 +17,6 @@ func WithRemedy(err error) error {
 		return fmt.Errorf("%w; %s", err, blob.Remedy(chunk.Key))
 	}
 	return err
-}
-
-// IsLost reports whether err means that a part of a checkpoint is missing or damaged.
-func IsLost(err error) bool {
-	if lost, ok := errors.AsType[*blob.LostError](err); ok {
-		kind, _, _ := strings.Cut(lost.Key, "/")
-		return kind == "checkpoints" || kind == "tables" || kind == "trainings"
-	}
-	return errors.As(err, new(*checkpoint.ChunkError))
 }
 
 // Suspect records that a checkpoint seems to be damaged, so that the step cache no longer offers it.

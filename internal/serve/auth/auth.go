@@ -6,17 +6,15 @@
 package auth
 
 import (
-	"cmp"
 	"crypto/hmac"
 	"crypto/sha256"
 	"crypto/subtle"
 	"encoding/hex"
-	"slices"
 	"strings"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/security/rbac"
+	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // Caller describes a client that is not yet authenticated.
@@ -36,28 +34,6 @@ func Bearer(header string) string {
 	return ""
 }
 
-// Visitor is an authenticated client with access to certain teams. A nil *Visitor has access to all teams.
-type Visitor struct{ teams []string }
-
-// Sees reports whether the visitor has access to any of the given teams. An empty list or name means rbac.DefaultTeam.
-func (v *Visitor) Sees(teams ...string) bool {
-	if v == nil {
-		return true
-	}
-	if len(teams) == 0 {
-		teams = []string{""}
-	}
-	return slices.ContainsFunc(teams, func(team string) bool { return slices.Contains(v.teams, cmp.Or(team, rbac.DefaultTeam)) })
-}
-
-// Teams returns the teams to which the visitor has access, or nil for all. The caller must not modify the result.
-func (v *Visitor) Teams() []string {
-	if v == nil {
-		return nil
-	}
-	return v.teams
-}
-
 // Rules is an authentication policy. A nil *Rules admits every client.
 type Rules struct {
 	policy   *weirv1.Doors
@@ -68,7 +44,7 @@ type Rules struct {
 // access to no team and should retry.
 var (
 	Pending         = new(Rules)
-	Unauthenticated = &Visitor{teams: []string{}}
+	Unauthenticated = protocol.NewVisitor([]string{})
 )
 
 // New returns the Rules for a policy, which is nil in a cluster from an earlier release.
@@ -99,7 +75,7 @@ var (
 )
 
 // Admit authenticates a client. It returns the client's access, or the reason for denying it.
-func (r *Rules) Admit(c Caller, now time.Time) (*Visitor, *Denial) {
+func (r *Rules) Admit(c Caller, now time.Time) (*protocol.Visitor, *Denial) {
 	switch {
 	case r == nil:
 		return nil, nil
@@ -123,7 +99,7 @@ func (r *Rules) Admit(c Caller, now time.Time) (*Visitor, *Denial) {
 	if known.Everywhere {
 		return nil, nil
 	}
-	return &Visitor{known.Teams}, nil
+	return protocol.NewVisitor(known.Teams), nil
 }
 
 // IsClusterSecret reports whether token is a secret that gateways and coordinators authenticate with. It is always true

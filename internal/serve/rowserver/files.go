@@ -40,7 +40,7 @@ func NewFileCache(nodeCache string, store blob.Store) *FileCache {
 
 // Open maps and verifies the files that hold a part of the table in the bundle at prefix. No file may be used after
 // release. Versions with the same base share the copies of its files, so the later one downloads only its changes.
-func (c *FileCache) Open(ctx context.Context, prefix string, t *rowfile.Table, part Part) (rows model.RowReader, release func(), err error) {
+func (c *FileCache) Open(ctx context.Context, prefix string, t *rowfile.Table, part rowfile.Part) (rows model.RowReader, release func(), err error) {
 	if c.dir != "" {
 		if err := os.MkdirAll(c.dir, 0o700); err != nil {
 			return nil, nil, err

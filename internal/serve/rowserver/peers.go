@@ -12,6 +12,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/kernel/raw"
+	"github.com/weir-ml/weir/internal/model/rowfile"
 	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/internal/serve/route"
@@ -93,19 +94,19 @@ func (p *Peers) Close() {
 }
 
 // Part returns this process's part of a table that has the given number of shards.
-func (p *Peers) Part(shards int) (Part, error) {
+func (p *Peers) Part(shards int) (rowfile.Part, error) {
 	current := p.pool.Load()
 	if current == nil {
-		return Part{}, errors.New("this process has not been assigned a shard yet")
+		return rowfile.Part{}, errors.New("this process has not been assigned a shard yet")
 	}
-	return Part{current.slot % shards, shards}, nil
+	return rowfile.Part{Index: current.slot % shards, Count: shards}, nil
 }
 
 // Table is a model.RowReader for a sharded table. It reads its own part from Local and the others from peers.
 type Table struct {
 	Peers     *Peers
 	Version   *weirv1.ServedVersion
-	Part      Part
+	Part      rowfile.Part
 	Local     model.RowReader
 	Index     int // among the tables of the model
 	Dimension int

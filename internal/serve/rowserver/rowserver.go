@@ -18,37 +18,9 @@ import (
 
 	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/model/rowfile"
-	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/serve/protocol"
 )
-
-// Part is one of Count equal ranges of keys; see sparse.Partition.
-type Part struct{ Index, Count int }
-
-// Has reports whether a key belongs to the part.
-func (p Part) Has(key uint64) bool { return sparse.Partition(key, p.Count) == p.Index }
-
-// Overlap divides the keys into n equal ranges, and returns the indexes [first, end) of the ranges that overlap the part.
-func (p Part) Overlap(n int) (first, end int) {
-	return p.Index * n / p.Count, ((p.Index+1)*n + p.Count - 1) / p.Count
-}
-
-// FileBytes returns the size of the row files that hold the part.
-func (p Part) FileBytes(t *rowfile.Table) (bytes int64) {
-	base, _ := t.Base("")
-	first, end := p.Overlap(len(base.Files))
-	for _, e := range base.Files[first:end] {
-		bytes += e.Bytes
-	}
-	if d := t.Difference; d != nil {
-		first, end := p.Overlap(len(d.Changes))
-		for _, changes := range d.Changes[first:end] {
-			bytes += changes.Bytes
-		}
-	}
-	return bytes
-}
 
 // maxLookupBytes bounds the request and the response of one lookup together.
 const maxLookupBytes = 4 << 20
@@ -64,7 +36,7 @@ func encodeLookup(table int, keys []uint64) []byte {
 }
 
 // Respond serves a lookup from a part of a model's tables.
-func Respond(ctx context.Context, readers []model.RowReader, tables []model.Table, part Part, request []byte) (*protocol.Answer, error) {
+func Respond(ctx context.Context, readers []model.RowReader, tables []model.Table, part rowfile.Part, request []byte) (*protocol.Answer, error) {
 	n, table := len(request)/8, uint32(0)
 	if len(request)%8 == 4 {
 		request, table = request[:8*n], binary.LittleEndian.Uint32(request[8*n:])

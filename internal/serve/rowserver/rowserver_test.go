@@ -39,7 +39,7 @@ func storeTable(t *testing.T) (store blob.Store, table *rowfile.Table, query []u
 	slices.Sort(keys)
 	table = &rowfile.Table{Dimension: dimension}
 	for i := range 7 {
-		own := slices.DeleteFunc(slices.Clone(keys), func(key uint64) bool { return !(Part{i, 7}).Has(key) })
+		own := slices.DeleteFunc(slices.Clone(keys), func(key uint64) bool { return !(rowfile.Part{Index: i, Count: 7}).Has(key) })
 		var values []float32
 		for _, key := range own {
 			values = append(values, rowOf(key)...)
@@ -58,7 +58,7 @@ func rowOf(key uint64) []float32 { return []float32{float32(key >> 40), float32(
 
 type responder struct {
 	rows model.RowReader
-	part Part
+	part rowfile.Part
 }
 
 func (s responder) Answer(ctx context.Context, r *protocol.Request) *protocol.Answer {
@@ -77,7 +77,7 @@ func TestRowsComeFromAnyCopyOrNotAtAll(t *testing.T) {
 	var locals []model.RowReader
 	var kill []func()
 	for slot := range 2 * shards {
-		part := Part{slot % shards, shards}
+		part := rowfile.Part{Index: slot % shards, Count: shards}
 		files, release, err := cache.Open(t.Context(), "m", table, part)
 		if err != nil {
 			t.Fatal(err)
@@ -98,7 +98,7 @@ func TestRowsComeFromAnyCopyOrNotAtAll(t *testing.T) {
 	peers := NewPeers(nil)
 	defer peers.Close()
 	peers.Update(processes[0].TaskId, processes)
-	sharded := &Table{Peers: peers, Version: &weirv1.ServedVersion{Shards: shards}, Part: Part{0, shards}, Local: locals[0], Dimension: dimension}
+	sharded := &Table{Peers: peers, Version: &weirv1.ServedVersion{Shards: shards}, Part: rowfile.Part{Index: 0, Count: shards}, Local: locals[0], Dimension: dimension}
 	for _, victim := range []int{1, 4} {
 		got, unknown := make([]float32, len(want)), 0
 		err := sharded.ReadRows(t.Context(), got, query, func(i int) {
@@ -120,7 +120,7 @@ func TestRowsComeFromAnyCopyOrNotAtAll(t *testing.T) {
 
 func TestInvalidLookupsAreRefused(t *testing.T) {
 	for name, request := range map[string][]byte{"partial key": make([]byte, 7), "key of another shard": make([]byte, 8)} {
-		if _, err := Respond(t.Context(), []model.RowReader{nil}, []model.Table{{Dimension: dimension}}, Part{1, 2}, request); err == nil {
+		if _, err := Respond(t.Context(), []model.RowReader{nil}, []model.Table{{Dimension: dimension}}, rowfile.Part{Index: 1, Count: 2}, request); err == nil {
 			t.Errorf("%s: no error", name)
 		}
 	}
@@ -129,7 +129,7 @@ func TestInvalidLookupsAreRefused(t *testing.T) {
 func TestDamagedCopyIsReplacedAndLastUserRemovesIt(t *testing.T) {
 	store, table, query, want := storeTable(t)
 	cache := NewFileCache(t.TempDir(), store)
-	_, releaseFirst, err := cache.Open(t.Context(), "m", table, Part{0, 1})
+	_, releaseFirst, err := cache.Open(t.Context(), "m", table, rowfile.Part{Index: 0, Count: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -137,7 +137,7 @@ func TestDamagedCopyIsReplacedAndLastUserRemovesIt(t *testing.T) {
 	if err := errors.Join(os.Remove(copies[0]), os.WriteFile(copies[0], []byte("damaged"), 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	files, release, err := cache.Open(t.Context(), "m", table, Part{0, 1})
+	files, release, err := cache.Open(t.Context(), "m", table, rowfile.Part{Index: 0, Count: 1})
 	if err != nil {
 		t.Fatal(err)
 	}
