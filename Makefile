@@ -56,7 +56,7 @@ test-e2e: build-test ## run the end-to-end tests with real processes; as root, a
 		./test/e2e $(PROCESS_SUITES) | $(REPORT)
 
 # Concurrent packages whose tests are fast enough under the race detector. The soak checks the others.
-RACE ?= ./worker ./coordinator/internal/core/consensus ./internal/serve/mux ./internal/transport ./paramserver ./serve/gateway
+RACE ?= ./worker ./coordinator/internal/core/consensus ./serve/mux ./internal/transport ./paramserver ./serve/gateway
 test-race: ## run the concurrent packages under the race detector; needs a C compiler
 	@command -v $$(go env CC) >/dev/null || $(call missing,a C compiler); \
 	CGO_ENABLED=1 go test -json -vet=off -race -exec "'$(CURDIR)/test/race-exec'" -short -skip '^TestPython' -count 1 \
@@ -72,7 +72,7 @@ test-arm64: ## run the kernel tests and a training digest for arm64 under emulat
 
 SCHEDULES ?= 10000
 test-simulator: ## run the training protocol under simulated fault schedules
-	go test -count 1 -v -run TestAnySchedule ./training/sim -schedules $(SCHEDULES)
+	go test -count 1 -v -run TestAnySchedule ./test/sim -schedules $(SCHEDULES)
 
 test-faults: build test-simulator ## run the training simulator and a one-minute fault drill
 	$(DEFAULT_GC) bin/weir drill run examples/drills/soak.yaml --local --time 1m --shrink 0
@@ -240,7 +240,7 @@ bench: build ## run all benchmarks, each beside a baseline
 # The Python reference describes python/weir/steps.py, which ./workflow writes.
 generate: ## regenerate generated code and reference pages
 	$(BUF) generate
-	cd internal/model/onnxpb && $(BUF) generate
+	cd model/onnxpb && $(BUF) generate
 	go generate ./workflow ./...
 	cp cmd/weir/VERSION python/weir/VERSION
 	sed -E -i.old 's/^(version|appVersion): .*/\1: $(VERSION)/' deploy/helm/weir/Chart.yaml && rm deploy/helm/weir/Chart.yaml.old

@@ -42,11 +42,11 @@ import (
 	"github.com/weir-ml/weir/internal/host/ownfiles"
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/security/pki"
-	"github.com/weir-ml/weir/internal/serve/feedback"
-	"github.com/weir-ml/weir/internal/slurm"
 	"github.com/weir-ml/weir/internal/telemetry"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/internal/wait/timescale"
+	"github.com/weir-ml/weir/serve/feedback"
+	"github.com/weir-ml/weir/slurm"
 )
 
 // Config describes a node and the settings that it passes to its tasks.

@@ -19,10 +19,10 @@ import (
 	"github.com/weir-ml/weir/agent/internal/taskspec"
 	"github.com/weir-ml/weir/agent/internal/workdir"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/checkpoint/command"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/checkpoint/command"
 	"github.com/weir-ml/weir/internal/host/pyenv"
 	"github.com/weir-ml/weir/python"
 )

@@ -12,9 +12,9 @@ import (
 	"github.com/weir-ml/weir/agent/internal/gateway"
 	"github.com/weir-ml/weir/agent/internal/process"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/serve/discovery"
-	"github.com/weir-ml/weir/internal/serve/feedback"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/serve/discovery"
+	"github.com/weir-ml/weir/serve/feedback"
 )
 
 // startServing locks the serving directory, adopts the processes that earlier agents left running, and starts

@@ -14,7 +14,7 @@ import (
 	"github.com/weir-ml/weir/agent/engine"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob/bucket"
-	"github.com/weir-ml/weir/internal/serve/discovery"
+	"github.com/weir-ml/weir/serve/discovery"
 )
 
 // Order is everything that `weir task run` needs to run one task on an engine's machine. It contains secrets.

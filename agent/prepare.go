@@ -22,7 +22,7 @@ import (
 	"github.com/weir-ml/weir/internal/host/pyenv"
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/plugin"
-	"github.com/weir-ml/weir/internal/run/exact"
+	"github.com/weir-ml/weir/job/exact"
 )
 
 // prepareTask is prepare, followed by prepareJob if the task is a Slurm job.

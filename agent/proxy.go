@@ -10,15 +10,15 @@ import (
 	"github.com/weir-ml/weir/agent/internal/dispatch"
 	"github.com/weir-ml/weir/agent/internal/taskspec"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/checkpoint/tablestore"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/blob/proxy"
-	"github.com/weir-ml/weir/internal/checkpoint/tablestore"
 	"github.com/weir-ml/weir/internal/security/scope"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/series/usage"
-	"github.com/weir-ml/weir/internal/serve/feedback"
-	"github.com/weir-ml/weir/internal/serve/route"
+	"github.com/weir-ml/weir/serve/feedback"
+	"github.com/weir-ml/weir/serve/route"
 )
 
 // ProxySettings are what `weir task proxy` needs in addition to the task's order. They contain the store's credentials.

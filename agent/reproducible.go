@@ -19,11 +19,11 @@ import (
 	"github.com/weir-ml/weir/agent/internal/workdir"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/run/exact"
-	"github.com/weir-ml/weir/internal/run/hyperparams"
-	"github.com/weir-ml/weir/internal/run/journal"
 	"github.com/weir-ml/weir/internal/security/scope"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/job/exact"
+	"github.com/weir-ml/weir/job/hyperparams"
+	"github.com/weir-ml/weir/job/journal"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-ml/weir/agent/internal/process"
 	"github.com/weir-ml/weir/agent/internal/workdir"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/run/code"
+	"github.com/weir-ml/weir/workflow/code"
 )
 
 // maxSearchesBytes bounds the globs that are read of one command.

@@ -19,8 +19,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/security/enroll"
-	"github.com/weir-ml/weir/internal/serve/discovery"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/serve/discovery"
 )
 
 // isDetached reports whether a task outlives the agent. That is true of serving processes if there is a serving

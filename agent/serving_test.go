@@ -17,7 +17,7 @@ import (
 
 	"github.com/weir-ml/weir/agent/internal/process"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/serve/discovery"
+	"github.com/weir-ml/weir/serve/discovery"
 )
 
 // runFakeGateway implements the parts of a gateway that an agent uses, until it receives SIGTERM. Its load report

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/transport/wire"
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 // Equal reports whether two reports of a partition list chunks with identical content. Compressed sizes are ignored.

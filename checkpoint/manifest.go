@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-ml/weir/checkpoint/tablestore"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/checkpoint/tablestore"
 )
 
 // Checkpoint format versions. All remain readable. Commit uses the oldest format that can represent a checkpoint, so

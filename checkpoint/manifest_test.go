@@ -13,9 +13,9 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/test/allocs"
 	"github.com/weir-ml/weir/internal/test/budget"
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 // constantStore returns the same content for every key.

@@ -8,9 +8,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/weir-ml/weir/checkpoint/loopfiles"
+	"github.com/weir-ml/weir/checkpoint/tablestore"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/checkpoint/loopfiles"
-	"github.com/weir-ml/weir/internal/checkpoint/tablestore"
 )
 
 // Sweep garbage collects the checkpoints of a training job. It deletes all manifests except those in retained, which

@@ -11,8 +11,8 @@ import (
 	"sync"
 
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/transport/wire"
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 // TablePart is a partition's share of an embedding table. Each chunk holds some rows, sorted by key unless they came

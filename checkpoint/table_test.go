@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/weir-ml/weir/checkpoint"
-	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 // tableRows returns n rows of width 3, with ascending keys spread over the whole key space.

@@ -9,8 +9,8 @@ import (
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/run/code"
 	"github.com/weir-ml/weir/workflow"
+	"github.com/weir-ml/weir/workflow/code"
 )
 
 // PrepareCode reads the code directories of a run again, for a fork with new code. dir takes the place of the directory of

@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/run/code"
+	"github.com/weir-ml/weir/workflow/code"
 )
 
 // omit records that a file or directory is not uploaded.

@@ -11,9 +11,9 @@ import (
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/host/ownfiles"
-	"github.com/weir-ml/weir/internal/run/code"
 	"github.com/weir-ml/weir/internal/text/credential"
 	"github.com/weir-ml/weir/internal/text/lazyregexp"
+	"github.com/weir-ml/weir/workflow/code"
 )
 
 // Every member of a team can read the files of its runs, so no upload includes a credential file that the user has not named,

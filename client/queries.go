@@ -9,7 +9,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
-	"github.com/weir-ml/weir/internal/data/sqlquery"
+	"github.com/weir-ml/weir/dataloader/sqlquery"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/workflow"
 )

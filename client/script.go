@@ -10,8 +10,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/host/shell"
-	"github.com/weir-ml/weir/internal/run/runview"
-	"github.com/weir-ml/weir/internal/training/fork"
+	"github.com/weir-ml/weir/job/fork"
+	"github.com/weir-ml/weir/state/runview"
 	"github.com/weir-ml/weir/workflow"
 )
 

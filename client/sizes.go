@@ -6,8 +6,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/dataloader/datasize"
 	"github.com/weir-ml/weir/dataloader/source"
-	"github.com/weir-ml/weir/internal/data/datasize"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/workflow"
 )

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/state"
+	"github.com/weir-ml/weir/state"
 )
 
 // acknowledgments decides which reports of one task stream to acknowledge.

@@ -10,8 +10,8 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/liveness"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/state"
 )
 
 // prepareState returns when the state has its members, is stored in state.OldestFormat or later, and has no connected node of an

@@ -22,7 +22,7 @@ import (
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/security/pki"
-	"github.com/weir-ml/weir/internal/state"
+	"github.com/weir-ml/weir/state"
 )
 
 // withOldCluster runs a test on virtual time, with three stopped coordinators whose logs have this format. Their committed

@@ -2,7 +2,7 @@
 // serves users, agents and tasks while it leads, and redirects them to the leader otherwise.
 //
 // This package starts, stops and connects the components in coordinator/internal, and serves the streams of agents and
-// tasks. Decisions are made in the pure packages internal/state and coordinator/schedule. DESIGN.md has a map.
+// tasks. Decisions are made in the pure packages state and state/schedule. DESIGN.md has a map.
 //
 // Start with New and Coordinator.Run. Everything that needs leadership is created for one term, in leader.go.
 package coordinator
@@ -45,7 +45,6 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/restore"
 	"github.com/weir-ml/weir/coordinator/internal/retention"
 	"github.com/weir-ml/weir/coordinator/internal/service/admin"
-	"github.com/weir-ml/weir/coordinator/runs"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/identity"
 	"github.com/weir-ml/weir/internal/control"
@@ -54,10 +53,11 @@ import (
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/series"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/telemetry"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/access"
+	"github.com/weir-ml/weir/state/runs"
 	"github.com/weir-ml/weir/web"
 )
 

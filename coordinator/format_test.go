@@ -13,8 +13,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
-	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/state"
 )
 
 // awaitFormat waits until a coordinator has applied the newest log format.

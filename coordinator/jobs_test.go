@@ -25,9 +25,9 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/security/vault"
-	"github.com/weir-ml/weir/internal/slurm"
-	"github.com/weir-ml/weir/internal/slurm/batch"
 	"github.com/weir-ml/weir/internal/test/memnet"
+	"github.com/weir-ml/weir/slurm"
+	"github.com/weir-ml/weir/slurm/batch"
 )
 
 // jobCluster is three coordinators whose logs and blob store share one parent directory.

@@ -39,14 +39,14 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/tracking"
 	"github.com/weir-ml/weir/coordinator/internal/utilization"
 	"github.com/weir-ml/weir/coordinator/runlog"
-	"github.com/weir-ml/weir/coordinator/runs/summary"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/internal/wait/backoff"
 	"github.com/weir-ml/weir/internal/wait/timescale"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/runs/summary"
+	"github.com/weir-ml/weir/state/stateview"
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 )
 

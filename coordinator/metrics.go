@@ -12,8 +12,8 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/notifier"
 	"github.com/weir-ml/weir/coordinator/internal/profiler"
 	"github.com/weir-ml/weir/internal/health"
-	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/telemetry"
+	"github.com/weir-ml/weir/state"
 )
 
 // These metrics are computed from the state at scrape time.

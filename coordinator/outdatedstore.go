@@ -12,8 +12,8 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/identity"
 	"github.com/weir-ml/weir/internal/security/enroll"
-	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/state"
 )
 
 // storeEvidence distinguishes the cluster's store from a copy, which has the same identity (LA14). It is kept outside the

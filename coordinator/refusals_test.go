@@ -16,8 +16,8 @@ import (
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/security/pki"
-	"github.com/weir-ml/weir/internal/slurm"
 	"github.com/weir-ml/weir/internal/test/memnet"
+	"github.com/weir-ml/weir/slurm"
 )
 
 // A task can start and use its token before a follower has applied the entry that created the task.

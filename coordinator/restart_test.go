@@ -13,9 +13,9 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/test/memnet"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/state"
 )
 
 // peers is a cluster of three coordinators whose internals a test can inspect.

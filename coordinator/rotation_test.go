@@ -12,9 +12,9 @@ import (
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/security/rbac"
-	"github.com/weir-ml/weir/internal/state/access"
-	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/state/access"
+	"github.com/weir-ml/weir/state/stateview"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )

@@ -15,7 +15,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/security/rbac"
-	"github.com/weir-ml/weir/internal/state"
+	"github.com/weir-ml/weir/state"
 )
 
 // rolesFixture is a control plane with the team vision, for tests that call it as several users.

@@ -9,9 +9,9 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/liveness"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/series"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/proc"
-	"github.com/weir-ml/weir/internal/state/taskid"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/proc"
+	"github.com/weir-ml/weir/state/taskid"
 )
 
 // loggedMetricsTimeout bounds how long the blob store can hold up the reports of a node, which include its heartbeats.

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-ml/weir/dataloader/datasize"
 	"github.com/weir-ml/weir/dataloader/internal/partition"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
-	"github.com/weir-ml/weir/internal/data/datasize"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel/random"
 	"github.com/weir-ml/weir/model"

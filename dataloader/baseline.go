@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
-	"github.com/weir-ml/weir/internal/model/drift"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/drift"
 )
 
 // baselineSample samples the training records for the baseline against which serving measures drift.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/weir-ml/weir/dataloader/internal/block"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
-	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 // BlockTable has the same records as a Table, but fetches their blocks when they are needed, and keeps only the most recent

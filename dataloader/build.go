@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/weir-ml/weir/dataloader/datasize"
 	"github.com/weir-ml/weir/dataloader/internal/dictionary"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
-	"github.com/weir-ml/weir/internal/data/datasize"
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/model"
 )

@@ -7,9 +7,9 @@ import (
 	"math"
 	"slices"
 
+	"github.com/weir-ml/weir/dataloader/datasize"
 	"github.com/weir-ml/weir/dataloader/internal/format/parquet"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
-	"github.com/weir-ml/weir/internal/data/datasize"
 	"github.com/weir-ml/weir/model"
 )
 

@@ -6,7 +6,7 @@ import (
 	"maps"
 
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
-	"github.com/weir-ml/weir/internal/model/drift"
+	"github.com/weir-ml/weir/model/drift"
 )
 
 // statistics is the state of a splitter after its training files. A later split of the same files followed by further ones

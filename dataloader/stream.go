@@ -8,7 +8,7 @@ import (
 )
 
 // Stream marks a Dataset that grows. The dataset itself has only the file that fixed its schema; a training job reads
-// the source instead. See package internal/data/stream.
+// the source instead. See package dataloader/stream.
 type Stream struct {
 	Source string `json:"source"`
 	// Window is the number of records that are shuffled together; 0 keeps the order of the files.

@@ -3,8 +3,8 @@ package dataloader
 import (
 	"context"
 
-	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 // Table holds the normalized records of a Dataset, indexed from 0, in memory or in a memory-mapped file. It is

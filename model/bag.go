@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/weir-ml/weir/internal/kernel"
-	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 // bags holds the buffers for a batch with list-valued categories.

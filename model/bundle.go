@@ -9,10 +9,10 @@ import (
 
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel/raw"
-	"github.com/weir-ml/weir/internal/model/drift"
-	"github.com/weir-ml/weir/internal/model/rowfile"
-	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/model/drift"
+	"github.com/weir-ml/weir/model/rowfile"
 	"github.com/weir-ml/weir/model/safetensors"
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 // A bundle is a directory with the following files. Any tool that reads safetensors can load the weights.

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/internal/kernel"
-	"github.com/weir-ml/weir/internal/model/evaluation"
+	"github.com/weir-ml/weir/model/evaluation"
 	"github.com/weir-ml/weir/model/internal/stats"
 )
 

@@ -7,7 +7,7 @@ import (
 	"hash"
 	"math"
 
-	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 // Digest returns the content hash of a trained model: the hexadecimal SHA-256 of all tensors in the order of the flat

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"math"
 
-	"github.com/weir-ml/weir/internal/model/boost"
-	"github.com/weir-ml/weir/internal/model/evaluation"
+	"github.com/weir-ml/weir/model/boost"
+	"github.com/weir-ml/weir/model/evaluation"
 )
 
 // regressionLossOf returns the metric that matches the loss of trees, if it is not the RMSE.

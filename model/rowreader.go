@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/weir-ml/weir/internal/model/rowfile"
-	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/model/rowfile"
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 // RowReader reads an embedding table of one model version. The rows may be in memory, on disk or in other processes,

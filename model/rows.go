@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/weir-ml/weir/internal/kernel/raw"
-	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/model/safetensors"
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 // Rows is a trained embedding table, fully in memory, for evaluation and serving. It is immutable.

@@ -10,10 +10,10 @@ import (
 
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/kernel/random"
-	"github.com/weir-ml/weir/internal/model/boost"
-	"github.com/weir-ml/weir/internal/model/drift"
-	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/text/datetime"
+	"github.com/weir-ml/weir/model/boost"
+	"github.com/weir-ml/weir/model/drift"
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 // Limits of a Spec. They are far above what one process can train, and keep a typo from exhausting memory.

@@ -9,10 +9,10 @@ import (
 	"math"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/model/boost"
-	"github.com/weir-ml/weir/internal/model/forest"
-	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/model/boost"
+	"github.com/weir-ml/weir/model/forest"
 	"github.com/weir-ml/weir/model/safetensors"
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 // A model of trees has no flat vector. Its forest takes the place of the layers, as the Network of a program does. The

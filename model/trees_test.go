@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-ml/weir/internal/model/forest"
+	"github.com/weir-ml/weir/model/forest"
 )
 
 // treesBundle returns a regression model that adds 1 if x > 0.5 or is missing, and 10 if the city is oslo.

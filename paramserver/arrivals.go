@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/telemetry/timing/stopwatch"
-	"github.com/weir-ml/weir/internal/training/trainspec"
+	"github.com/weir-ml/weir/job/trainspec"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/server"
 )

@@ -9,9 +9,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
-	"github.com/weir-ml/weir/internal/checkpoint/rowplan"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/telemetry/timing"
+	"github.com/weir-ml/weir/paramserver/internal/rowplan"
 	"github.com/weir-ml/weir/training/server"
 	"github.com/weir-ml/weir/training/shard"
 )

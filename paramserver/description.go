@@ -7,8 +7,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/job/modelspec"
 	"github.com/weir-ml/weir/workflow"
 )
 

@@ -6,9 +6,9 @@ import (
 	"sync/atomic"
 
 	"github.com/weir-ml/weir/internal/kernel/cores"
-	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/internal/telemetry/timing/stopwatch"
+	"github.com/weir-ml/weir/model/sparse"
 	"github.com/weir-ml/weir/training/server"
 	"github.com/weir-ml/weir/training/shard"
 )

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/model/sparse"
-	"github.com/weir-ml/weir/internal/transport/relay"
 	"github.com/weir-ml/weir/internal/transport/wire"
+	"github.com/weir-ml/weir/model/sparse"
 	"github.com/weir-ml/weir/training"
+	"github.com/weir-ml/weir/training/relay"
 	"github.com/weir-ml/weir/training/server"
 	"github.com/weir-ml/weir/training/worker"
 )

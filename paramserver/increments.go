@@ -5,9 +5,9 @@ import (
 	"iter"
 
 	"github.com/weir-ml/weir/checkpoint"
-	"github.com/weir-ml/weir/internal/checkpoint/rowplan"
-	"github.com/weir-ml/weir/internal/checkpoint/tablestore"
-	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/checkpoint/tablestore"
+	"github.com/weir-ml/weir/model/sparse"
+	"github.com/weir-ml/weir/paramserver/internal/rowplan"
 	"github.com/weir-ml/weir/training/shard"
 )
 

@@ -4,8 +4,8 @@ import (
 	"fmt"
 
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/transport/wire"
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 // pushIntegers is push for a job that trains trees (GB2). In place of the dense gradient, the payload has a count

@@ -13,11 +13,11 @@ import (
 
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
-	"github.com/weir-ml/weir/internal/checkpoint/rowplan"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/training/warmstart"
 	"github.com/weir-ml/weir/internal/transport/wire"
+	"github.com/weir-ml/weir/job/modelspec"
+	"github.com/weir-ml/weir/job/warmstart"
+	"github.com/weir-ml/weir/paramserver/internal/rowplan"
 	"github.com/weir-ml/weir/training/server"
 	"github.com/weir-ml/weir/training/shard"
 )

@@ -5,12 +5,12 @@ import (
 	"fmt"
 
 	"github.com/weir-ml/weir/checkpoint"
+	"github.com/weir-ml/weir/checkpoint/tablestore"
+	modelreader "github.com/weir-ml/weir/inference/reader"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
-	modelreader "github.com/weir-ml/weir/internal/checkpoint/reader"
-	"github.com/weir-ml/weir/internal/checkpoint/rowplan"
-	"github.com/weir-ml/weir/internal/checkpoint/tablestore"
-	"github.com/weir-ml/weir/internal/training/warmstart"
+	"github.com/weir-ml/weir/job/modelspec"
+	"github.com/weir-ml/weir/job/warmstart"
+	"github.com/weir-ml/weir/paramserver/internal/rowplan"
 	"github.com/weir-ml/weir/training/shard"
 )
 

@@ -8,8 +8,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/transport/wire"
+	"github.com/weir-ml/weir/model/sparse"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/optim"

@@ -12,11 +12,11 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/checkpoint/rowplan"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/paramserver/internal/rowplan"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/server"

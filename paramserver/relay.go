@@ -10,12 +10,12 @@ import (
 
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/transport"
-	"github.com/weir-ml/weir/internal/transport/relay"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/optim"
+	"github.com/weir-ml/weir/training/relay"
 	"github.com/weir-ml/weir/training/server"
 	"github.com/weir-ml/weir/training/worker"
 )

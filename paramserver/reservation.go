@@ -7,9 +7,9 @@ import (
 	"sync"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
 	"github.com/weir-ml/weir/internal/humanize"
-	"github.com/weir-ml/weir/internal/training/trainspec"
+	"github.com/weir-ml/weir/job/modelspec"
+	"github.com/weir-ml/weir/job/trainspec"
 	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/server"
 	"github.com/weir-ml/weir/training/shard"

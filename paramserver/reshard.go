@@ -4,7 +4,7 @@ import (
 	"fmt"
 
 	"github.com/weir-ml/weir/checkpoint"
-	modelreader "github.com/weir-ml/weir/internal/checkpoint/reader"
+	modelreader "github.com/weir-ml/weir/inference/reader"
 	"github.com/weir-ml/weir/training/shard"
 )
 

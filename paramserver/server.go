@@ -33,10 +33,10 @@ import (
 	"github.com/weir-ml/weir/internal/telemetry/goroutines"
 	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/internal/telemetry/timing/stopwatch"
-	"github.com/weir-ml/weir/internal/training/trainspec"
-	"github.com/weir-ml/weir/internal/training/warmstart"
 	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/internal/transport/wire"
+	"github.com/weir-ml/weir/job/trainspec"
+	"github.com/weir-ml/weir/job/warmstart"
 )
 
 // Config configures a server.

@@ -14,10 +14,10 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/telemetry/timing"
-	"github.com/weir-ml/weir/internal/training/trainspec"
 	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/job/trainspec"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/server"
 )

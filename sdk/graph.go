@@ -7,8 +7,8 @@ import (
 	_ "go4.org/unsafe/assume-no-moving-gc" // The version that package tensor requires crashes programs built with a newer Go release.
 	"gorgonia.org/tensor"
 
-	"github.com/weir-ml/weir/internal/model/onnxpb"
 	modelonnx "github.com/weir-ml/weir/model/onnx"
+	"github.com/weir-ml/weir/model/onnxpb"
 )
 
 // Graph records one forward pass of a model over a batch, for automatic differentiation. The model function receives a

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/weir-ml/weir/inference/program"
 	"github.com/weir-ml/weir/internal/kernel/random"
-	"github.com/weir-ml/weir/internal/runtime/program"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/onnx"
 	"github.com/weir-ml/weir/sdk"

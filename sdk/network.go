@@ -9,7 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"gorgonia.org/tensor"
 
-	"github.com/weir-ml/weir/internal/model/onnxpb"
+	"github.com/weir-ml/weir/model/onnxpb"
 )
 
 // network records a model's operations as an ONNX graph, so that Weir can serve the model without the program.

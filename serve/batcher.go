@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/weir-ml/weir/inference/protocol"
 	"github.com/weir-ml/weir/serve/internal/queue"
-	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // batcher schedules inference requests (Z2). It has one slot per CPU, plus one reserved for fast requests, which

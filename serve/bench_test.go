@@ -9,10 +9,10 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/inference/protocol"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/model"
-	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // BenchmarkAnswer measures single-record requests without the network, from one caller and from 32.

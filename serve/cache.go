@@ -12,12 +12,12 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/inference/imported"
+	"github.com/weir-ml/weir/inference/protocol"
+	"github.com/weir-ml/weir/inference/reader"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/checkpoint/reader"
-	"github.com/weir-ml/weir/internal/runtime/imported"
-	"github.com/weir-ml/weir/internal/serve/rowserver"
 	"github.com/weir-ml/weir/internal/wait"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/serve/internal/rowserver"
 )
 
 // modelCache is an LRU cache of loaded model versions (Z1). Concurrent requests for a version share one load. A version

@@ -9,11 +9,11 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
+	"github.com/weir-ml/weir/inference/protocol"
+	"github.com/weir-ml/weir/inference/reader"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/serve"
-	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // commit stores a checkpoint of training job "RUN/train" in run 17. The model predicts the class winner.

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/weir-ml/weir/internal/runtime/imported"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/inference/imported"
+	"github.com/weir-ml/weir/inference/protocol"
 )
 
 // compute decodes, predicts and encodes a batch of requests for one model. Batching changes no response (Z3).

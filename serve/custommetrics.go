@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/serve/measure"
+	"github.com/weir-ml/weir/serve/measure"
 )
 
 // measureConfigs holds the custom metrics, slices and drift settings of each deployment. The map is copy-on-write, with

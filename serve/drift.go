@@ -12,11 +12,11 @@ import (
 	"unicode/utf8"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/model/drift"
-	"github.com/weir-ml/weir/internal/runtime/imported"
-	"github.com/weir-ml/weir/internal/serve/measure"
+	"github.com/weir-ml/weir/inference/imported"
+	"github.com/weir-ml/weir/inference/protocol"
 	"github.com/weir-ml/weir/model"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/model/drift"
+	"github.com/weir-ml/weir/serve/measure"
 )
 
 // driftMonitor compares a model's recent inputs and outputs with their baselines. See package drift for the

@@ -15,11 +15,11 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/inference/protocol"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/model/drift"
-	"github.com/weir-ml/weir/internal/serve/measure"
 	"github.com/weir-ml/weir/model"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/model/drift"
+	"github.com/weir-ml/weir/serve/measure"
 )
 
 // order is a record with two numbers, a list, two categories and a time.

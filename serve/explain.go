@@ -5,9 +5,9 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/runtime/imported"
+	"github.com/weir-ml/weir/inference/imported"
+	"github.com/weir-ml/weir/inference/protocol"
 	"github.com/weir-ml/weir/model"
-	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // explainer computes the SHAP values of a model of trees.

@@ -14,11 +14,11 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/inference/imported"
+	"github.com/weir-ml/weir/inference/protocol"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/runtime/imported"
 	"github.com/weir-ml/weir/model/foreign"
-	"github.com/weir-ml/weir/serve/protocol"
 	"github.com/weir-ml/weir/test/python"
 )
 

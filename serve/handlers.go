@@ -9,8 +9,8 @@ import (
 
 	inferencev2 "github.com/weir-ml/weir/api/inference/v2"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/inference/protocol"
 	"github.com/weir-ml/weir/serve/internal/apidoc"
-	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // handle dispatches a request by its path.

@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/runtime/imported"
+	"github.com/weir-ml/weir/inference/imported"
+	"github.com/weir-ml/weir/inference/protocol"
 	"github.com/weir-ml/weir/model"
-	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // importedModel is the engine for a model that was trained outside Weir.

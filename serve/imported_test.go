@@ -7,10 +7,10 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/inference/imported"
+	"github.com/weir-ml/weir/inference/imported/importedtest"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/runtime/imported"
-	"github.com/weir-ml/weir/internal/runtime/imported/importedtest"
 	"github.com/weir-ml/weir/model/foreign"
 )
 

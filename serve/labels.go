@@ -4,7 +4,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/serve/feedback"
+	"github.com/weir-ml/weir/serve/feedback"
 )
 
 // loggedRecords returns the request log's rows for a successful job as an encoded weirv1.LoggedRecords. The gateway

@@ -9,15 +9,15 @@ import (
 	"path"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/inference/imported"
+	"github.com/weir-ml/weir/inference/program"
+	"github.com/weir-ml/weir/inference/protocol"
+	"github.com/weir-ml/weir/inference/reader"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/checkpoint/reader"
-	"github.com/weir-ml/weir/internal/model/rowfile"
-	"github.com/weir-ml/weir/internal/runtime/imported"
-	"github.com/weir-ml/weir/internal/runtime/program"
-	"github.com/weir-ml/weir/internal/serve/route"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/model/rowfile"
+	"github.com/weir-ml/weir/serve/route"
 )
 
 const (

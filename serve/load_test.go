@@ -10,11 +10,11 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
-	"github.com/weir-ml/weir/internal/checkpoint/reader"
+	"github.com/weir-ml/weir/inference/imported"
+	"github.com/weir-ml/weir/inference/reader"
 	"github.com/weir-ml/weir/internal/kernel"
-	"github.com/weir-ml/weir/internal/model/sparse"
-	"github.com/weir-ml/weir/internal/runtime/imported"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 // commitRows stores a checkpoint of run 17 with one weight and one optimizer value per key. It returns the number of

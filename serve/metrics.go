@@ -14,9 +14,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"github.com/weir-ml/weir/internal/model/drift"
+	"github.com/weir-ml/weir/inference/protocol"
+	"github.com/weir-ml/weir/model/drift"
 	"github.com/weir-ml/weir/serve/front"
-	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // metrics holds the Prometheus series of the process. To bound cardinality, label values come only from known models,

@@ -8,11 +8,11 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/checkpoint/reader"
-	"github.com/weir-ml/weir/internal/model/drift"
-	"github.com/weir-ml/weir/internal/runtime/imported"
+	"github.com/weir-ml/weir/inference/imported"
+	"github.com/weir-ml/weir/inference/protocol"
+	"github.com/weir-ml/weir/inference/reader"
 	"github.com/weir-ml/weir/model"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/model/drift"
 )
 
 // engine computes the predictions of a model version. Its methods are safe for concurrent use.

@@ -10,13 +10,13 @@ import (
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/checkpoint/reader"
-	"github.com/weir-ml/weir/internal/model/sparse"
-	"github.com/weir-ml/weir/internal/runtime/program"
-	"github.com/weir-ml/weir/internal/runtime/retrieval"
+	"github.com/weir-ml/weir/inference/program"
+	"github.com/weir-ml/weir/inference/protocol"
+	"github.com/weir-ml/weir/inference/reader"
+	"github.com/weir-ml/weir/inference/retrieval"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 // nativeModel is the engine for a model that Weir trained.

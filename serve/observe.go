@@ -1,10 +1,10 @@
 package serve
 
 import (
-	"github.com/weir-ml/weir/internal/model/drift"
-	"github.com/weir-ml/weir/internal/runtime/imported"
-	"github.com/weir-ml/weir/internal/serve/feedback"
+	"github.com/weir-ml/weir/inference/imported"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/drift"
+	"github.com/weir-ml/weir/serve/feedback"
 )
 
 // observation is a successful request in the form in which every model is monitored. Its fields are empty where an

@@ -13,13 +13,13 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/inference/imported"
+	"github.com/weir-ml/weir/inference/protocol"
+	"github.com/weir-ml/weir/inference/scoring"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/runtime/imported"
-	"github.com/weir-ml/weir/internal/runtime/scoring"
-	"github.com/weir-ml/weir/internal/serve/feedback"
 	"github.com/weir-ml/weir/model/foreign"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/serve/feedback"
 )
 
 // pushed is a process that serves an imported model as the deployment churn.
@@ -206,7 +206,7 @@ func (p *pushed) inputWidth() int64 {
 }
 
 func TestUnseenCategoriesOfAnImportedModel(t *testing.T) {
-	p := push(t, "../internal/model/forest/lightgbm/testdata/model.txt", imported.Names{Columns: []string{"age", "city", "shop"}}, "")
+	p := push(t, "../model/forest/lightgbm/testdata/model.txt", imported.Names{Columns: []string{"age", "city", "shop"}}, "")
 	infer := func(shop string) string {
 		return string(p.Answer(t.Context(), &protocol.Request{
 			Deployment: "churn", Version: p.version, Method: http.MethodPost, Path: protocol.PathInfer, Header: protocol.Header{JSONBytes: -1},

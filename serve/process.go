@@ -12,14 +12,14 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/checkpoint/reader"
-	"github.com/weir-ml/weir/internal/runtime/imported"
-	"github.com/weir-ml/weir/internal/serve/auth"
-	"github.com/weir-ml/weir/internal/serve/feedback"
-	"github.com/weir-ml/weir/internal/serve/mux"
-	"github.com/weir-ml/weir/internal/serve/rowserver"
-	"github.com/weir-ml/weir/internal/serve/tracing"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/inference/imported"
+	"github.com/weir-ml/weir/inference/protocol"
+	"github.com/weir-ml/weir/inference/reader"
+	"github.com/weir-ml/weir/serve/auth"
+	"github.com/weir-ml/weir/serve/feedback"
+	"github.com/weir-ml/weir/serve/internal/rowserver"
+	"github.com/weir-ml/weir/serve/mux"
+	"github.com/weir-ml/weir/serve/tracing"
 )
 
 // Process serves predictions for many models. It loads any requested version on demand, in addition to those that the

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/serve/auth"
 	"github.com/weir-ml/weir/internal/wait/backoff"
+	"github.com/weir-ml/weir/serve/auth"
 )
 
 // A failed load is retried with exponential backoff, because the blob store may be only temporarily unavailable.

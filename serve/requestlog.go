@@ -15,12 +15,12 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/inference/protocol"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/serve/measure"
-	"github.com/weir-ml/weir/internal/serve/route"
 	"github.com/weir-ml/weir/internal/text/formula"
 	"github.com/weir-ml/weir/model"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/serve/measure"
+	"github.com/weir-ml/weir/serve/route"
 )
 
 // requestLogger writes requests and their predictions to the blob store as Parquet files, one per version and minute,

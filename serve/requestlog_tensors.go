@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/inference/protocol"
 	"github.com/weir-ml/weir/model"
-	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // The request log of an imported model has one column per value of a record, named as `weir predict --file` expects:

@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/inference/protocol"
 	"github.com/weir-ml/weir/model"
-	"github.com/weir-ml/weir/serve/protocol"
 )
 
 func TestRequestLogOfAnImportedModel(t *testing.T) {

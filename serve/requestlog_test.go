@@ -10,10 +10,10 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/serve/mux"
-	"github.com/weir-ml/weir/internal/serve/route"
+	"github.com/weir-ml/weir/inference/protocol"
 	"github.com/weir-ml/weir/serve"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/serve/mux"
+	"github.com/weir-ml/weir/serve/route"
 )
 
 // The data loader can read the request log like any other table.

@@ -24,9 +24,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/serve/mux"
-	"github.com/weir-ml/weir/internal/serve/tracing"
 	"github.com/weir-ml/weir/serve/front"
+	"github.com/weir-ml/weir/serve/mux"
+	"github.com/weir-ml/weir/serve/tracing"
 )
 
 // Config configures a serving process. A zero limit selects the default.

@@ -8,13 +8,13 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/checkpoint/reader"
-	"github.com/weir-ml/weir/internal/model/rowfile"
-	"github.com/weir-ml/weir/internal/runtime/program"
-	"github.com/weir-ml/weir/internal/serve/rowserver"
+	"github.com/weir-ml/weir/inference/program"
+	"github.com/weir-ml/weir/inference/protocol"
+	"github.com/weir-ml/weir/inference/reader"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/model"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/model/rowfile"
+	"github.com/weir-ml/weir/serve/internal/rowserver"
 )
 
 // servedRows is this process's part of a model's embedding tables, if they are large or sharded.

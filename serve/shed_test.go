@@ -6,7 +6,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/inference/protocol"
 )
 
 func TestProcessShedsWhileItsQueueIsFull(t *testing.T) {

@@ -3,7 +3,7 @@ package serve
 import (
 	"time"
 
-	"github.com/weir-ml/weir/internal/serve/tracing"
+	"github.com/weir-ml/weir/serve/tracing"
 )
 
 // phases returns the spans of a job that was queued and finished at the given times. They are derived from its timings

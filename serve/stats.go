@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/kernel"
-	"github.com/weir-ml/weir/internal/serve/measure"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/serve/measure"
 )
 
 // versionStats holds the request statistics of one model version under one deployment name, since it was loaded.

@@ -8,7 +8,7 @@ import (
 
 	inferencev2 "github.com/weir-ml/weir/api/inference/v2"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/inference/protocol"
 )
 
 // statistics describes a model version in the format of Triton's statistics extension. Details has Weir's additions.

@@ -22,12 +22,12 @@ import (
 
 	inferencev2 "github.com/weir-ml/weir/api/inference/v2"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/serve/discovery"
-	"github.com/weir-ml/weir/internal/serve/route"
-	"github.com/weir-ml/weir/internal/serve/tracing"
 	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/serve"
+	"github.com/weir-ml/weir/serve/discovery"
 	"github.com/weir-ml/weir/serve/gateway"
+	"github.com/weir-ml/weir/serve/route"
+	"github.com/weir-ml/weir/serve/tracing"
 )
 
 // startTraced starts a gateway and a serving process that both use a tracer, and returns the gateway's address.

@@ -4,7 +4,7 @@ import (
 	"errors"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/runtime/program"
+	"github.com/weir-ml/weir/inference/program"
 	"github.com/weir-ml/weir/model/foreign"
 )
 

@@ -7,8 +7,8 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weir-ml/weir/internal/serve/mux"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/inference/protocol"
+	"github.com/weir-ml/weir/serve/mux"
 )
 
 func TestUndeployedVersionEvictsNoDeployedOne(t *testing.T) {

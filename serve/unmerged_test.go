@@ -15,13 +15,13 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/inference/imported"
+	"github.com/weir-ml/weir/inference/protocol"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/model/onnxpb"
-	"github.com/weir-ml/weir/internal/runtime/imported"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/model/onnxpb"
 )
 
 func TestRequestsToACoupledModelAreNotMerged(t *testing.T) {

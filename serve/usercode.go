@@ -5,7 +5,7 @@ import (
 	"net/http"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/inference/protocol"
 )
 
 // errUserCode has the status of a model that is not deployed, because a retry would not help.

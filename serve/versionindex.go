@@ -9,7 +9,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/inference/protocol"
 )
 
 // versionIndex maps deployment names to versions for clients that call this process directly. Gateways do not need it,

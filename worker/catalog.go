@@ -7,15 +7,15 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/weir-ml/weir/inference/program"
+	"github.com/weir-ml/weir/inference/reader"
+	"github.com/weir-ml/weir/inference/retrieval"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/kernel/random"
 	"github.com/weir-ml/weir/internal/kernel/raw"
-	"github.com/weir-ml/weir/internal/model/evaluation"
-	"github.com/weir-ml/weir/internal/runtime/program"
-	"github.com/weir-ml/weir/internal/runtime/retrieval"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/evaluation"
 	"github.com/weir-ml/weir/worker/internal/operator"
 )
 

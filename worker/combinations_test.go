@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/checkpoint/reader"
+	"github.com/weir-ml/weir/inference/reader"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training"

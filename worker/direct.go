@@ -5,7 +5,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/kernel/cores"
-	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/model/sparse"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/training/shard"
 )

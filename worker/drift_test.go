@@ -14,11 +14,11 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/inference/protocol"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/serve"
-	"github.com/weir-ml/weir/serve/protocol"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/worker"
 	"github.com/weir-ml/weir/workflow"

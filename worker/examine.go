@@ -11,10 +11,10 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/kernel"
-	"github.com/weir-ml/weir/internal/run/inspection"
-	"github.com/weir-ml/weir/internal/training/trainspec"
+	"github.com/weir-ml/weir/job/trainspec"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/paramserver"
+	"github.com/weir-ml/weir/training/inspection"
 	"github.com/weir-ml/weir/training/shard"
 )
 

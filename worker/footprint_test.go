@@ -5,8 +5,8 @@ import (
 	"runtime"
 	"testing"
 
+	"github.com/weir-ml/weir/inference/program"
 	"github.com/weir-ml/weir/internal/plugin"
-	"github.com/weir-ml/weir/internal/runtime/program"
 	"github.com/weir-ml/weir/model"
 )
 

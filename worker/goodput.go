@@ -12,7 +12,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/telemetry/timing"
-	"github.com/weir-ml/weir/training/ledger"
+	"github.com/weir-ml/weir/job/ledger"
 )
 
 // goodputRecorder maintains the time ledger of a training job (T5). Only the lead worker stores it. The other workers

@@ -10,8 +10,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/dataloader/stream"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/data/stream"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/worker/internal/operator"
 )

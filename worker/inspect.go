@@ -10,8 +10,8 @@ import (
 
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/kernel/raw"
-	"github.com/weir-ml/weir/internal/run/inspection"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/training/inspection"
 	"github.com/weir-ml/weir/training/shard"
 )
 

@@ -6,8 +6,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/weir-ml/weir/job/ledger"
 	"github.com/weir-ml/weir/paramserver"
-	"github.com/weir-ml/weir/training/ledger"
 )
 
 // metrics are the worker's Prometheus counters. Comparing compute and exchange time shows whether workers or parameter

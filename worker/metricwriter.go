@@ -13,11 +13,11 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/run/spike"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/telemetry/timing/stopwatch"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/paramserver"
+	"github.com/weir-ml/weir/training/spike"
 )
 
 const (

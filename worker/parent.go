@@ -4,9 +4,9 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/weir-ml/weir/inference/probe"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
-	"github.com/weir-ml/weir/internal/checkpoint/probe"
+	"github.com/weir-ml/weir/job/modelspec"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )

@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/weir-ml/weir/inference/program"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/edition/encoding"
 	"github.com/weir-ml/weir/internal/kernel/raw"
-	"github.com/weir-ml/weir/internal/runtime/program"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )

@@ -12,9 +12,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/run/replay"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/telemetry/timing/stopwatch"
+	"github.com/weir-ml/weir/training/replay"
 )
 
 // replayChecker compares each training step that a job repeats with the step's record, that is, the metrics recorded for

@@ -3,8 +3,8 @@ package worker
 import (
 	"slices"
 
-	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/sparse"
 	"github.com/weir-ml/weir/training/shard"
 )
 

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/training/trainspec"
+	"github.com/weir-ml/weir/job/trainspec"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training/shard"
 	"github.com/weir-ml/weir/worker/internal/operator"

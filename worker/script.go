@@ -11,7 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weir-ml/weir/internal/checkpoint/probe"
+	"github.com/weir-ml/weir/inference/probe"
 	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/plugin"
 	"github.com/weir-ml/weir/internal/transport/shm"

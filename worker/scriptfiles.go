@@ -8,8 +8,8 @@ import (
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/checkpoint/loopfiles"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/checkpoint/loopfiles"
 )
 
 // The output files of replica 0 are part of a version (P11). They are stored while that replica's script waits after

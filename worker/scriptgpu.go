@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/run/gpuerror"
+	"github.com/weir-ml/weir/internal/host/gpuerror"
 )
 
 // scriptsPerGPU counts the running scripts of each GPU. s.mu must be held.

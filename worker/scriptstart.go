@@ -7,10 +7,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/weir-ml/weir/inference/probe"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
-	"github.com/weir-ml/weir/internal/checkpoint/probe"
 	"github.com/weir-ml/weir/internal/plugin"
+	"github.com/weir-ml/weir/job/modelspec"
 	"github.com/weir-ml/weir/workflow"
 )
 

@@ -5,7 +5,7 @@ import (
 	"sync"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/data/stream"
+	"github.com/weir-ml/weir/dataloader/stream"
 	"github.com/weir-ml/weir/paramserver"
 )
 

@@ -1,6 +1,6 @@
 package worker
 
-import "github.com/weir-ml/weir/internal/runtime/program"
+import "github.com/weir-ml/weir/inference/program"
 
 // shardProbe lets an examiner compute all shards of a replica without the other workers, which may have finished the step
 // or be examining it themselves (G16). It loads each shard in place of the worker's own parameters, so the worker must

@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 
-	"github.com/weir-ml/weir/internal/training/single"
-	"github.com/weir-ml/weir/internal/training/trainspec"
+	"github.com/weir-ml/weir/job/trainspec"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/optim"
+	"github.com/weir-ml/weir/training/single"
 	"github.com/weir-ml/weir/workflow"
 )
 

@@ -4,7 +4,7 @@ import (
 	"math/bits"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 // maxIndexedKeys is the number of keys up to which a prefetcher has scratch space for every key of the dataset. That is

@@ -9,15 +9,15 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/dataloader/stream"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/data/stream"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/worker/internal/operator"
 )
 
-// streamFeed supplies the records of a streaming job; see internal/data/stream/DESIGN.md. Only the training loop modifies it.
+// streamFeed supplies the records of a streaming job; see dataloader/stream/DESIGN.md. Only the training loop modifies it.
 // Speculators read spans.
 type streamFeed struct {
 	layout stream.Layout

@@ -3,9 +3,9 @@ package worker
 import (
 	"context"
 
-	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
 	"github.com/weir-ml/weir/internal/edition/encoding"
-	"github.com/weir-ml/weir/internal/training/embedtable"
+	"github.com/weir-ml/weir/job/embedtable"
+	"github.com/weir-ml/weir/job/modelspec"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/worker/internal/operator"
 	"github.com/weir-ml/weir/workflow"

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/model/boost"
-	"github.com/weir-ml/weir/internal/training/trainspec"
+	"github.com/weir-ml/weir/job/trainspec"
+	"github.com/weir-ml/weir/model/boost"
 	"github.com/weir-ml/weir/training/shard"
 	"github.com/weir-ml/weir/worker/internal/operator"
 )

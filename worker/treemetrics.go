@@ -6,9 +6,9 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/model/boost"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/boost"
 	"github.com/weir-ml/weir/paramserver"
 )
 

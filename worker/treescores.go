@@ -13,8 +13,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/model/boost"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/boost"
 	"github.com/weir-ml/weir/training/shard"
 )
 

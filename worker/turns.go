@@ -4,7 +4,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/runtime/program"
+	"github.com/weir-ml/weir/inference/program"
 	"github.com/weir-ml/weir/model"
 )
 

@@ -13,15 +13,15 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
+	"github.com/weir-ml/weir/inference/reader"
+	"github.com/weir-ml/weir/inference/retrieval"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/model/sparse"
-	"github.com/weir-ml/weir/internal/runtime/retrieval"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/telemetry/timing"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/sparse"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/worker/internal/operator"
 )

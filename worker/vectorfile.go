@@ -9,8 +9,8 @@ import (
 
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/kernel/raw"
-	"github.com/weir-ml/weir/internal/model/rowfile/rowdisk"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/rowfile/rowdisk"
 )
 
 // vectorFile is a flat vector in a temporary file, for a model that does not fit in the worker's memory.

@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"github.com/weir-ml/weir/checkpoint"
+	"github.com/weir-ml/weir/inference/reader"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/worker/internal/operator"
 )

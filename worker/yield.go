@@ -10,7 +10,7 @@ import (
 	"github.com/weir-ml/weir/training"
 )
 
-// A preempted job yields (rule PR2 in coordinator/schedule/DESIGN.md): the lead worker requests a checkpoint of the
+// A preempted job yields (rule PR2 in state/schedule/DESIGN.md): the lead worker requests a checkpoint of the
 // next version and starts no further step, so no other worker can pass that version either. Once the checkpoint is
 // committed, the lead worker reports it, and the coordinator stops all tasks.
 

@@ -9,7 +9,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/training/settings"
+	"github.com/weir-ml/weir/training/settings"
 	"github.com/weir-ml/weir/workflow/internal/cachekey"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )

@@ -10,12 +10,12 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/run/loops"
 	"github.com/weir-ml/weir/workflow/internal/cachekey"
 	"github.com/weir-ml/weir/workflow/internal/expression"
 	"github.com/weir-ml/weir/workflow/internal/operator"
 	"github.com/weir-ml/weir/workflow/internal/sweep"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
+	"github.com/weir-ml/weir/workflow/loops"
 )
 
 // OperatorWorkflow is the operator of a step that consists of child runs. It is not in the registry, because a spec

@@ -15,7 +15,7 @@ import (
 )
 
 // A worker may find that its warm start must begin in another way than its settings say (E9 in
-// internal/training/warmstart/DESIGN.md). The step then waits again, and Run.continuations amends its settings whenever it is
+// job/warmstart/DESIGN.md). The step then waits again, and Run.continuations amends its settings whenever it is
 // queued. To replay earlier jobs first, the run gains one step for each, which the train step waits for.
 
 const (

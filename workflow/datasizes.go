@@ -4,8 +4,8 @@ import (
 	"encoding/json"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/data/datasize"
-	"github.com/weir-ml/weir/internal/training/settings"
+	"github.com/weir-ml/weir/dataloader/datasize"
+	"github.com/weir-ml/weir/training/settings"
 	"github.com/weir-ml/weir/workflow/internal/expression"
 	"github.com/weir-ml/weir/workflow/internal/operator"
 	"github.com/weir-ml/weir/workflow/internal/syntax"

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-ml/weir/internal/data/datasize"
+	"github.com/weir-ml/weir/dataloader/datasize"
 	"github.com/weir-ml/weir/internal/test/edit"
 )
 

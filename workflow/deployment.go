@@ -9,10 +9,10 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow/internal/operator"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
+	"github.com/weir-ml/weir/workflow/wording"
 )
 
 // UnnamedSettings returns the settings that the compiled settings of a deploy step omit, and for which the deployment

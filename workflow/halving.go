@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/training/settings"
+	"github.com/weir-ml/weir/training/settings"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 

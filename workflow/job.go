@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/slurm/batch"
+	"github.com/weir-ml/weir/slurm/batch"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 

@@ -9,11 +9,11 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/run/loops"
 	"github.com/weir-ml/weir/workflow/internal/cachekey"
 	"github.com/weir-ml/weir/workflow/internal/operator"
 	"github.com/weir-ml/weir/workflow/internal/sweep"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
+	"github.com/weir-ml/weir/workflow/loops"
 )
 
 // This file has the transitions and the compiler's checks for large loops (U6) and for max_failures (U7).

@@ -4,9 +4,9 @@ import (
 	"encoding/json"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/notify"
 	"github.com/weir-ml/weir/workflow/internal/operator"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
+	"github.com/weir-ml/weir/workflow/notify"
 )
 
 // Subscription holds the settings of one entry of "notify".

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/notify"
 	"github.com/weir-ml/weir/workflow"
+	"github.com/weir-ml/weir/workflow/notify"
 )
 
 func TestNotify(t *testing.T) {

@@ -10,9 +10,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/run/loops"
 	"github.com/weir-ml/weir/workflow/internal/cachekey"
 	"github.com/weir-ml/weir/workflow/internal/expression"
+	"github.com/weir-ml/weir/workflow/loops"
 )
 
 // Retry reopens a run that has ended. It resets the steps that failed or were cancelled, the steps in names, and all

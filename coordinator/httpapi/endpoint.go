@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/serve/requestid"
+	"github.com/weir-ml/weir/serve/requestid"
 )
 
 // endpointRoutes mirror the resources of a model's plain JSON endpoint at the gateways. Their bodies depend on the

@@ -12,10 +12,10 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/runs/summary"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/state/rules"
+	"github.com/weir-ml/weir/state/runs/summary"
 )
 
 // Artifacts are content-addressed objects. Each also has an empty key that encodes its path, digest and size, so a

@@ -13,7 +13,7 @@ import (
 	"unicode/utf8"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/runs/filter"
+	"github.com/weir-ml/weir/state/runs/filter"
 )
 
 // experiment is the stored record of an MLflow experiment. Every workflow name is implicitly an experiment, so a record

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/weir-ml/weir/coordinator/runs/filter"
-	"github.com/weir-ml/weir/coordinator/runs/summary"
+	"github.com/weir-ml/weir/state/runs/filter"
+	"github.com/weir-ml/weir/state/runs/summary"
 )
 
 // loggedModel is the record of an MLflow logged model: artifacts with their own id, which can later be registered under

@@ -11,8 +11,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/history"
-	"github.com/weir-ml/weir/coordinator/runs/summary"
 	"github.com/weir-ml/weir/internal/series"
+	"github.com/weir-ml/weir/state/runs/summary"
 )
 
 // Limits of one batch.

@@ -26,11 +26,11 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/history"
-	"github.com/weir-ml/weir/coordinator/runs/filter"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/series"
-	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/state/rules"
+	"github.com/weir-ml/weir/state/runs/filter"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )

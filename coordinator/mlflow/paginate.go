@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/weir-ml/weir/coordinator/runs/filter"
+	"github.com/weir-ml/weir/state/runs/filter"
 )
 
 // searchItem is a searchable element of an in-memory list. Its attributes are strings or int64s.

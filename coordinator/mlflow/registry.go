@@ -10,7 +10,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/state/chain"
+	"github.com/weir-ml/weir/state/chain"
 	"github.com/weir-ml/weir/workflow"
 )
 

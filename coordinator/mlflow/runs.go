@@ -10,9 +10,9 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/runs/summary"
-	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/series"
+	"github.com/weir-ml/weir/state/runs/summary"
+	"github.com/weir-ml/weir/state/runview"
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 

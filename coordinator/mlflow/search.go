@@ -5,8 +5,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/weir-ml/weir/coordinator/runs/filter"
-	"github.com/weir-ml/weir/coordinator/runs/summary"
+	"github.com/weir-ml/weir/state/runs/filter"
+	"github.com/weir-ml/weir/state/runs/summary"
 )
 
 const maxFoundRuns = 50_000

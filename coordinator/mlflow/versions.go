@@ -11,7 +11,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/runs/summary"
+	"github.com/weir-ml/weir/state/runs/summary"
 )
 
 // versionMetadata holds the MLflow metadata of a version that the cluster's registry does not store.

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/run/explain"
+	"github.com/weir-ml/weir/state/explain"
 )
 
 const (

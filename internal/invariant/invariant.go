@@ -2,7 +2,7 @@
 //
 // A violation is a bug in Weir, and panics. A condition must therefore hold for every frame and file, however malformed:
 // validate input first, and return an error. A condition that holds only if the other processes are correct belongs in
-// the checkers of training/sim.
+// the checkers of test/sim.
 package invariant
 
 import (

@@ -13,7 +13,7 @@
 // after some step and replaces all points of later steps. Within a lineage the first value reported wins, so duplicates
 // are harmless. At the steps that the lineage has kept, a later chunk wins.
 //
-// A training job's ledger (package training/ledger), which accounts for its time, is stored next to its points:
+// A training job's ledger (package job/ledger), which accounts for its time, is stored next to its points:
 // points/RUN/STEP.ledger/WRITER.json.
 //
 // Large chunks use a columnar format instead (columns.go), so that a million points load quickly. When a step has

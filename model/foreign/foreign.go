@@ -19,9 +19,9 @@ import (
 
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/model/drift"
-	"github.com/weir-ml/weir/internal/model/private"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/drift"
+	"github.com/weir-ml/weir/model/private"
 )
 
 // Versions of the description format. Each version is rejected by the releases that would misread it. Releases that

@@ -7,7 +7,7 @@ import (
 	"fmt"
 
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/model/private"
+	"github.com/weir-ml/weir/model/private"
 )
 
 // Verification records are sample inputs of a model, together with the predictions of the library that fitted the model.

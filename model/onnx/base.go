@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/model/onnxpb"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/onnxpb"
 	"github.com/weir-ml/weir/model/safetensors"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"gorgonia.org/tensor"
 
-	"github.com/weir-ml/weir/internal/model/onnxpb"
+	"github.com/weir-ml/weir/model/onnxpb"
 )
 
 func opNamed(name string) *onnxpb.NodeProto { return &onnxpb.NodeProto{OpType: name} }

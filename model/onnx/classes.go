@@ -3,7 +3,7 @@ package onnx
 import (
 	"slices"
 
-	"github.com/weir-ml/weir/internal/model/onnxpb"
+	"github.com/weir-ml/weir/model/onnxpb"
 )
 
 // Classes returns the class names in a model file that Open may not support, in the order in which onnxruntime returns

@@ -9,9 +9,9 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weir-ml/weir/internal/model/onnxpb"
 	"github.com/weir-ml/weir/internal/test/allocs"
 	"github.com/weir-ml/weir/model/onnx"
+	"github.com/weir-ml/weir/model/onnxpb"
 )
 
 // A tiny file can request more memory than the machine has, and Go cannot recover from that.

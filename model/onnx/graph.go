@@ -9,7 +9,7 @@ import (
 
 	"gorgonia.org/tensor"
 
-	"github.com/weir-ml/weir/internal/model/onnxpb"
+	"github.com/weir-ml/weir/model/onnxpb"
 )
 
 // graph is a compiled graph: a list of steps that refer to values by index, which avoids name lookups at run time.

@@ -7,8 +7,8 @@ import (
 	"gorgonia.org/tensor"
 
 	"github.com/weir-ml/weir/internal/kernel/raw"
-	"github.com/weir-ml/weir/internal/model/onnxpb"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/onnxpb"
 )
 
 // A network's inputs are the features and, for each embedding, its rows and its mask. Unused inputs may be absent.

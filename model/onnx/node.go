@@ -6,7 +6,7 @@ import (
 
 	"gorgonia.org/tensor"
 
-	"github.com/weir-ml/weir/internal/model/onnxpb"
+	"github.com/weir-ml/weir/model/onnxpb"
 )
 
 // node is the information available to an operator at build time.

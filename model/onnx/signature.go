@@ -8,8 +8,8 @@ import (
 	"gorgonia.org/tensor"
 
 	"github.com/weir-ml/weir/internal/kernel/random"
-	"github.com/weir-ml/weir/internal/model/onnxpb"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/onnxpb"
 )
 
 // ErrValue marks errors caused by a request's values rather than by the model.

@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/model/forest"
+	"github.com/weir-ml/weir/model/forest"
 )
 
 // treeConverter translates the nodes of a tree operator to package forest.

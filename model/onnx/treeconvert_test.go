@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/weir-ml/weir/internal/model/onnxpb"
+	"github.com/weir-ml/weir/model/onnxpb"
 )
 
 // testEnsemble compiles one tree on feature 0. Its splits are followed by two leaves, which score 1 and 0.

@@ -6,7 +6,7 @@ import (
 
 	"gorgonia.org/tensor"
 
-	"github.com/weir-ml/weir/internal/model/forest"
+	"github.com/weir-ml/weir/model/forest"
 )
 
 // ensemble is a tree operator. nodes, roots and leaves are its decoded attributes, from which predictor is compiled.

@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/internal/edition/encoding"
-	"github.com/weir-ml/weir/internal/model/onnxpb"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/onnxpb"
 )
 
 // maxCombinations bounds the lookup table of a feature cross, which has one entry per combination of values.

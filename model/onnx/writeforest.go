@@ -3,7 +3,7 @@ package onnx
 import (
 	"math"
 
-	"github.com/weir-ml/weir/internal/model/forest"
+	"github.com/weir-ml/weir/model/forest"
 )
 
 // nativeTrees adds the categorical inputs, the forest and the outputs of a model of trees that Weir has trained. x holds

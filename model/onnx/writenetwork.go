@@ -3,8 +3,8 @@ package onnx
 import (
 	"slices"
 
-	"github.com/weir-ml/weir/internal/model/onnxpb"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/onnxpb"
 )
 
 // networkPrefix namespaces the values of an inlined network.

@@ -8,9 +8,9 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weir-ml/weir/internal/model/forest"
-	"github.com/weir-ml/weir/internal/model/onnxpb"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/forest"
+	"github.com/weir-ml/weir/model/onnxpb"
 )
 
 // treesOpset is the first version of ai.onnx.ml with float64 thresholds.

@@ -13,11 +13,11 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/inference/protocol"
 	"github.com/weir-ml/weir/internal/security/pki"
-	"github.com/weir-ml/weir/internal/serve/auth"
-	"github.com/weir-ml/weir/internal/serve/mux"
+	"github.com/weir-ml/weir/serve/auth"
 	"github.com/weir-ml/weir/serve/front"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/serve/mux"
 )
 
 // remoteListener makes every connection appear to come from another machine.

@@ -6,8 +6,8 @@ import (
 	"net/http"
 	"os"
 
-	"github.com/weir-ml/weir/internal/serve/mux"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/inference/protocol"
+	"github.com/weir-ml/weir/serve/mux"
 )
 
 // body buffers a request body. Its first mux.SmallBytes are not charged to the limiter, because the number of

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weir-ml/weir/internal/serve/mux"
+	"github.com/weir-ml/weir/serve/mux"
 )
 
 // maxDiscardBytes is the maximum number of bytes that one system call drops, and that the socket accumulates for that

@@ -11,12 +11,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/weir-ml/weir/inference/protocol"
 	"github.com/weir-ml/weir/internal/security/pki"
-	"github.com/weir-ml/weir/internal/serve/auth"
-	"github.com/weir-ml/weir/internal/serve/mux"
-	"github.com/weir-ml/weir/internal/serve/requestid"
 	"github.com/weir-ml/weir/internal/wait/backoff"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/serve/auth"
+	"github.com/weir-ml/weir/serve/mux"
+	"github.com/weir-ml/weir/serve/requestid"
 )
 
 // This file is the fast path for simple HTTP/1.1 requests (X7), for which net/http takes several times as long as the

@@ -16,12 +16,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weir-ml/weir/internal/serve/auth"
-	"github.com/weir-ml/weir/internal/serve/mux"
-	"github.com/weir-ml/weir/internal/serve/tracing"
+	"github.com/weir-ml/weir/inference/protocol"
 	transport "github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/internal/wait"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/serve/auth"
+	"github.com/weir-ml/weir/serve/mux"
+	"github.com/weir-ml/weir/serve/tracing"
 )
 
 // Config configures a Server. A zero limit selects the default.

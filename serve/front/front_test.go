@@ -27,9 +27,9 @@ import (
 
 	inferencev2 "github.com/weir-ml/weir/api/inference/v2"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/serve/mux"
+	"github.com/weir-ml/weir/inference/protocol"
 	"github.com/weir-ml/weir/serve/front"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/serve/mux"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

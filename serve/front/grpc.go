@@ -17,10 +17,10 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/protobuf/encoding/protowire"
 
-	"github.com/weir-ml/weir/internal/serve/grpcstatus"
-	"github.com/weir-ml/weir/internal/serve/mux"
-	"github.com/weir-ml/weir/internal/serve/requestid"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/inference/protocol"
+	"github.com/weir-ml/weir/serve/internal/grpcstatus"
+	"github.com/weir-ml/weir/serve/mux"
+	"github.com/weir-ml/weir/serve/requestid"
 )
 
 // This file implements the gRPC wire protocol directly. The gRPC library reads a whole message before the server can

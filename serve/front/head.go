@@ -5,9 +5,9 @@ import (
 	"math"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/serve/auth"
-	"github.com/weir-ml/weir/internal/serve/requestid"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/inference/protocol"
+	"github.com/weir-ml/weir/serve/auth"
+	"github.com/weir-ml/weir/serve/requestid"
 )
 
 // requestHead holds the request line and the relevant headers of an HTTP/1.1 request.

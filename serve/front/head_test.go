@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-ml/weir/internal/serve/auth"
+	"github.com/weir-ml/weir/serve/auth"
 )
 
 var heads = []string{

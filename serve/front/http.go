@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/serve/requestid"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/inference/protocol"
+	"github.com/weir-ml/weir/serve/requestid"
 )
 
 // Request and response headers.

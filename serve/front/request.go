@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/weir-ml/weir/internal/serve/mux"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/inference/protocol"
+	"github.com/weir-ml/weir/serve/mux"
 )
 
 func traceContext(header http.Header) protocol.TraceContext {

@@ -13,10 +13,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/weir-ml/weir/inference/protocol"
 	"github.com/weir-ml/weir/internal/security/pki"
-	"github.com/weir-ml/weir/internal/serve/mux"
 	"github.com/weir-ml/weir/serve/front"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/serve/mux"
 )
 
 func shedBusy(r *protocol.Request, _ int64) *protocol.Answer {

@@ -10,10 +10,10 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weir-ml/weir/internal/serve/grpcstatus"
-	"github.com/weir-ml/weir/internal/serve/mux"
+	"github.com/weir-ml/weir/inference/protocol"
 	"github.com/weir-ml/weir/internal/wait"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/serve/internal/grpcstatus"
+	"github.com/weir-ml/weir/serve/mux"
 )
 
 // maxStreamed bounds the concurrent requests of one stream.

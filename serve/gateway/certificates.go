@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 
 	"github.com/weir-ml/weir/internal/security/pki"
-	"github.com/weir-ml/weir/internal/serve/discovery"
+	"github.com/weir-ml/weir/serve/discovery"
 )
 
 // certificates holds the node's certificate from the cluster's CA and, optionally, an operator's certificate (X11).

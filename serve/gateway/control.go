@@ -13,8 +13,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/serve/discovery"
 	"github.com/weir-ml/weir/internal/wait/timescale"
+	"github.com/weir-ml/weir/serve/discovery"
 )
 
 // listenControl opens the Unix socket for the agent. It atomically replaces the socket of a previous gateway, which may

@@ -10,7 +10,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/serve/feedback"
+	"github.com/weir-ml/weir/serve/feedback"
 )
 
 // An A/B test end to end over HTTP: predictions, feedback, upload and verdict.

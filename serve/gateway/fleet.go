@@ -9,10 +9,10 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/serve/auth"
-	"github.com/weir-ml/weir/internal/serve/mux"
-	"github.com/weir-ml/weir/internal/serve/tracing"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/inference/protocol"
+	"github.com/weir-ml/weir/serve/auth"
+	"github.com/weir-ml/weir/serve/mux"
+	"github.com/weir-ml/weir/serve/tracing"
 )
 
 // backend is a client of one serving process. Answer fails only with mux.ErrBroken or ctx's error.

@@ -24,12 +24,12 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/weir-ml/weir/internal/serve/auth"
-	"github.com/weir-ml/weir/internal/serve/discovery"
-	"github.com/weir-ml/weir/internal/serve/feedback"
-	"github.com/weir-ml/weir/internal/serve/tracing"
+	"github.com/weir-ml/weir/inference/protocol"
+	"github.com/weir-ml/weir/serve/auth"
+	"github.com/weir-ml/weir/serve/discovery"
+	"github.com/weir-ml/weir/serve/feedback"
 	"github.com/weir-ml/weir/serve/front"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/serve/tracing"
 	"github.com/weir-ml/weir/serve/traffic"
 )
 

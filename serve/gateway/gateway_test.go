@@ -23,11 +23,11 @@ import (
 
 	inferencev2 "github.com/weir-ml/weir/api/inference/v2"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/serve/discovery"
-	"github.com/weir-ml/weir/internal/serve/route"
+	"github.com/weir-ml/weir/inference/protocol"
+	"github.com/weir-ml/weir/serve/discovery"
 	"github.com/weir-ml/weir/serve/front"
 	"github.com/weir-ml/weir/serve/gateway"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/serve/route"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -13,8 +13,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weir-ml/weir/internal/serve/discovery"
 	"github.com/weir-ml/weir/internal/wait/timescale"
+	"github.com/weir-ml/weir/serve/discovery"
 )
 
 // A new gateway takes over the listening socket of a gateway whose supervisor was killed (X6). If it bound a second

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/inference/protocol"
 )
 
 // handleServer handles requests that name no model. Without a routing table, the gateway is live but not ready.

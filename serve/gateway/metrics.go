@@ -9,8 +9,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/weir-ml/weir/inference/protocol"
 	"github.com/weir-ml/weir/serve/front"
-	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // metrics describes the requests to a gateway across all models. Serving processes export the per-model metrics.

@@ -15,11 +15,11 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/inference/protocol"
 	"github.com/weir-ml/weir/internal/host/checksum"
-	"github.com/weir-ml/weir/internal/serve/auth"
-	"github.com/weir-ml/weir/internal/serve/route"
 	"github.com/weir-ml/weir/internal/wait"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/serve/auth"
+	"github.com/weir-ml/weir/serve/route"
 )
 
 // pollInterval is how often the routing table file is checked for changes. maxPollPause caps the pause after a slow poll,

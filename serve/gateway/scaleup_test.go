@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/inference/protocol"
 )
 
 // The process rejects the first requests as overloaded. The gateway retries for an autoscaled deployment, but returns

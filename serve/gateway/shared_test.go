@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/serve/route"
+	"github.com/weir-ml/weir/serve/route"
 )
 
 func TestSharedModelIsServedDespiteOwnersDeployment(t *testing.T) {

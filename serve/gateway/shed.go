@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/weir-ml/weir/internal/serve/mux"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/inference/protocol"
+	"github.com/weir-ml/weir/serve/mux"
 )
 
 const (

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	inferencev2 "github.com/weir-ml/weir/api/inference/v2"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/inference/protocol"
 )
 
 // statistics collects the cumulative statistics of the given processes and merges them.

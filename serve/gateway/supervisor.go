@@ -18,9 +18,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weir-ml/weir/internal/serve/discovery"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/internal/wait/backoff"
+	"github.com/weir-ml/weir/serve/discovery"
 )
 
 // A gateway consists of two processes (X6). The supervisor only holds the listening socket, so it is unlikely to crash.

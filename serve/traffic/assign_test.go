@@ -11,7 +11,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 
-	"github.com/weir-ml/weir/internal/run/wording"
+	"github.com/weir-ml/weir/workflow/wording"
 )
 
 func newRollout(id string, share uint32) *weirv1.Trial {

@@ -167,7 +167,7 @@ func ParsePlan(content string) (Plan, error) {
 // Validate returns an error that names the first invalid setting.
 //
 // Its errors can enter the replicated state as the failure of a deploy step, so their text must not change. Package
-// internal/run/wording rewords them for display.
+// workflow/wording rewords them for display.
 func (p Plan) Validate() error {
 	switch {
 	case p.Canary != nil && p.Test != nil:

@@ -16,8 +16,8 @@ import (
 	"github.com/weir-ml/weir/agent"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/serve/feedback"
 	"github.com/weir-ml/weir/internal/test/budget"
+	"github.com/weir-ml/weir/serve/feedback"
 	"github.com/weir-ml/weir/serve/traffic"
 	"github.com/weir-ml/weir/test/internal/activestate"
 )

@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/test/edit"
+	"github.com/weir-ml/weir/state/runview"
 )
 
 // learnAndCompare runs the workflow with a hold-out and a comparison, and returns the outputs of that.

@@ -12,9 +12,9 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/internal/test/edit"
+	"github.com/weir-ml/weir/state/runview"
 )
 
 // trunkSpec has 36 steps, whose rate depends on their number, and keeps the checkpoints of steps 20, 30 and 36.

@@ -12,10 +12,10 @@ import (
 	"testing/synctest"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/run/inspection"
-	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/internal/test/edit"
+	"github.com/weir-ml/weir/state/runview"
+	"github.com/weir-ml/weir/training/inspection"
 )
 
 // refittedSpec does not normalize, so a record that no step uses has no influence on the models.

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/test/budget"
+	"github.com/weir-ml/weir/state/runview"
 )
 
 // newBusyCluster returns a cluster of three nodes whose workers and servers are disturbed.

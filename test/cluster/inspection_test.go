@@ -17,11 +17,11 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/run/inspection"
-	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/internal/test/soak"
+	"github.com/weir-ml/weir/state/runview"
+	"github.com/weir-ml/weir/training/inspection"
 )
 
 func (f *forker) inspect(parent *weirv1.Run, step uint64, settings ...string) (in inspection.Inspection) {

@@ -16,8 +16,8 @@ import (
 	"github.com/weir-ml/weir/coordinator"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/test/budget"
+	"github.com/weir-ml/weir/state"
 )
 
 var record = flag.Bool("record", false, "record the data directory of a cluster in the middle of a training job")

@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/run/runview"
+	"github.com/weir-ml/weir/state/runview"
 )
 
 func TestRunOutlivesItsCheckpoints(t *testing.T) {

@@ -11,10 +11,10 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/run/explain"
-	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/test/edit"
+	"github.com/weir-ml/weir/state/explain"
+	"github.com/weir-ml/weir/state/runview"
 )
 
 // wrongLoss is a loss that no job of these tests has.

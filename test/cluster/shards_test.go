@@ -12,10 +12,10 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/run/inspection"
-	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/internal/test/edit"
+	"github.com/weir-ml/weir/state/runview"
+	"github.com/weir-ml/weir/training/inspection"
 )
 
 // shardableSpec has 30 steps for 200 records, and enough layers for a pipeline of four shards.

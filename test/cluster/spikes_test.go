@@ -15,11 +15,11 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/run/explain"
-	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/internal/test/soak"
+	"github.com/weir-ml/weir/state/explain"
+	"github.com/weir-ml/weir/state/runview"
 )
 
 // spikeJob describes a job on synthetic records with four features.

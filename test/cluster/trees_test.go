@@ -17,13 +17,13 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/model/boost"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/test/budget"
 	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/internal/test/soak"
-	"github.com/weir-ml/weir/internal/training/trainspec"
+	"github.com/weir-ml/weir/job/trainspec"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/boost"
 	"github.com/weir-ml/weir/workflow"
 )
 

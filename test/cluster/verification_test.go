@@ -13,9 +13,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/client"
+	"github.com/weir-ml/weir/inference/imported"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/runtime/imported"
 )
 
 // The records here contradict the model, so a step fails if and only if it can read them.
@@ -29,7 +29,7 @@ func TestVerificationRecordsStayWithTheirTeam(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		found, err := imported.Inspect(t.Context(), "../../internal/model/forest/lightgbm/testdata/model.txt", "")
+		found, err := imported.Inspect(t.Context(), "../../model/forest/lightgbm/testdata/model.txt", "")
 		check(err)
 		push := func() *weirv1.NamedVersion {
 			version, err := client.StoreModel(t.Context(), s.vision.Control(), found.Description, found.Paths, nil)
@@ -82,7 +82,7 @@ func TestVersionThatFailsItsVerificationGetsNoTraffic(t *testing.T) {
 		c := newCluster(t, 1)
 		c.startNode("n1")
 		api := c.client(secret).Control()
-		found := orFatal(imported.Inspect(t.Context(), "../../internal/model/forest/lightgbm/testdata/model.txt", ""))(t)
+		found := orFatal(imported.Inspect(t.Context(), "../../model/forest/lightgbm/testdata/model.txt", ""))(t)
 		// LightGBM predicts 0.880701 for the record.
 		deploy := func(number int, prediction float64) {
 			found.Description.Source = fmt.Sprint(number) // Equal descriptions would be one version.

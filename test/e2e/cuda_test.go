@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/test/soak"
+	"github.com/weir-ml/weir/state/runview"
 	"github.com/weir-ml/weir/test/cuda"
 	"github.com/weir-ml/weir/test/internal/jobgen"
 	"github.com/weir-ml/weir/test/python"

@@ -17,8 +17,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/state/snapshot"
 	"github.com/weir-ml/weir/internal/test/soak"
+	"github.com/weir-ml/weir/state/snapshot"
 )
 
 // falseAlarms reports the alarms in the logs that match a pattern. Warnings and full disks do not count.

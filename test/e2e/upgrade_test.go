@@ -11,10 +11,10 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/test/internal/release"
+	"github.com/weir-ml/weir/workflow/wording"
 	"google.golang.org/protobuf/proto"
 )
 

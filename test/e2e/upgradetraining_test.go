@@ -14,10 +14,10 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/test/edit"
 	"github.com/weir-ml/weir/internal/test/hang"
 	"github.com/weir-ml/weir/internal/test/soak"
+	"github.com/weir-ml/weir/state/runview"
 	"github.com/weir-ml/weir/test/internal/release"
 )
 

@@ -14,9 +14,9 @@ import (
 	"testing"
 
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/serve/discovery"
 	"github.com/weir-ml/weir/internal/test/soak"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/serve/discovery"
 	"github.com/weir-ml/weir/test/internal/s3"
 )
 

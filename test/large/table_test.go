@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/kernel/random"
-	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/test/soak"
+	"github.com/weir-ml/weir/model/sparse"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/training/shard"
 )

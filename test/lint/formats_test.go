@@ -12,7 +12,7 @@ var releasedRules = []struct {
 	kind, dir string
 	counts    []int // by number, from 1
 }{
-	{"Rule", "internal/state/rules/", []int{1, 6, 13, 7, 6, 26, 14, 12, 8, 12, 10}},
+	{"Rule", "state/rules/", []int{1, 6, 13, 7, 6, 26, 14, 12, 8, 12, 10}},
 	{"Edition", "internal/edition/", []int{1, 25, 52, 16, 13, 33, 11, 15}},
 }
 

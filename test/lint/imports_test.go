@@ -20,22 +20,22 @@ type area struct {
 var areas = []area{
 	// Libraries that depend on no other area, the generated API and embedded files.
 	{"base", `api python web examples internal/edition internal/health internal/humanize internal/invariant internal/kernel
-		internal/notify internal/run internal/test internal/text internal/wait`, ""},
+		workflow/notify job internal/test internal/text internal/wait`, ""},
 	// Storage, the operating system, the network and security.
 	{"platform", `internal/blob internal/control internal/fault internal/host internal/plugin internal/security
-		internal/series internal/checkpoint/command internal/checkpoint/tablestore internal/run/hyperparams internal/run/journal
+		internal/series checkpoint/command checkpoint/tablestore job/hyperparams job/journal
 		internal/telemetry internal/transport internal/wal`, ""},
 
 	// The domain.
-	{"model", "model internal/model", "platform"},
-	{"data", "dataloader internal/data", "platform model"},
-	{"checkpoint", "checkpoint internal/checkpoint/loopfiles", "platform model"},
-	{"training", "training internal/transport/relay", "platform model"},
-	{"slurm", "internal/slurm", ""},
-	{"inference", "internal/serve serve/internal serve/protocol serve/traffic", "platform model"},
-	{"workflow", "workflow internal/training/fork internal/training/settings", "model data training slurm inference"},
-	{"runtime", "internal/runtime internal/checkpoint internal/training", "platform model data checkpoint training inference workflow"},
-	{"state", "internal/state internal/run/explain coordinator/schedule coordinator/runs", "platform model training slurm inference workflow"},
+	{"model", "model model", "platform"},
+	{"data", "dataloader dataloader", "platform model"},
+	{"checkpoint", "checkpoint checkpoint/loopfiles", "platform model"},
+	{"training", "training training/relay", "platform model"},
+	{"slurm", "slurm", ""},
+	{"inference", "serve serve/internal inference/protocol serve/traffic", "platform model"},
+	{"workflow", "workflow job/fork training/settings", "model data training slurm inference"},
+	{"runtime", "inference checkpoint job", "platform model data checkpoint training inference workflow"},
+	{"state", "state state/explain state/schedule state/runs", "platform model training slurm inference workflow"},
 
 	// Libraries for users' programs.
 	{"client", "client", "platform model data workflow"},
@@ -60,7 +60,7 @@ var areas = []area{
 
 	{"cli", "cmd", `platform model data checkpoint training slurm inference workflow runtime state client paramserver worker
 		serve agent http control coordinator`},
-	{"tools", "test training/sim web/notices web/openapi examples/experts", "platform model data training workflow state client sdk http"},
+	{"tools", "test test/sim web/notices web/openapi examples/experts", "platform model data training workflow state client sdk http"},
 }
 
 // areaOf returns the index of the area that contains a package, or -1.

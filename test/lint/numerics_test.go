@@ -17,8 +17,8 @@ import (
 var numeric = []string{
 	"model", "model/internal/...", "model/onnx", "worker/...", "training/codec", "training/optim", "training/shard",
 	"dataloader", "dataloader/synth", "dataloader/internal/tabular", "dataloader/internal/format/...",
-	"internal/model/evaluation", "internal/text/canonical", "internal/text/formula", "internal/kernel", "internal/kernel/random",
-	"internal/model/forest/...", "internal/model/boost", "cmd/weir/internal/leaderboard", "internal/data/sqlquery", "internal/training/single",
+	"model/evaluation", "internal/text/canonical", "internal/text/formula", "internal/kernel", "internal/kernel/random",
+	"model/forest/...", "model/boost", "cmd/weir/internal/leaderboard", "dataloader/sqlquery", "training/single",
 }
 
 // inexact functions differ between machines or versions of Go; internal/kernel has deterministic ones.

@@ -12,20 +12,20 @@ import (
 // pure packages make decisions and perform no I/O, so that they can be replayed and simulated. The rule extends to
 // everything that they import from this module.
 var pure = []string{
-	"internal/state", "coordinator/schedule", "coordinator/schedule/trace",
-	"coordinator/runs/filter", "coordinator/runs/summary", "coordinator/runs/tensorboard",
-	"coordinator/internal/driftsummary", "internal/state/stateview", "internal/state/runnames", "internal/model/evaluation",
-	"training", "training/codec", "training/ledger", "training/capacity", "training/profile", "training/optim", "training/server", "training/shard",
-	"training/treelog", "training/worker", "internal/transport/relay", "internal/training/trainspec", "internal/run/spike", "internal/run/replay",
-	"internal/training/settings", "internal/data/datasize", "workflow", "workflow/proposal", "model",
-	"internal/serve/measure", "serve/protocol", "serve/internal/queue", "internal/serve/route", "serve/traffic",
-	"internal/serve/auth", "internal/serve/sample",
+	"state", "state/schedule", "state/schedule/trace",
+	"state/runs/filter", "state/runs/summary", "state/runs/tensorboard",
+	"coordinator/internal/driftsummary", "state/stateview", "state/runnames", "model/evaluation",
+	"training", "training/codec", "job/ledger", "training/capacity", "training/profile", "training/optim", "training/server", "training/shard",
+	"training/treelog", "training/worker", "training/relay", "job/trainspec", "training/spike", "training/replay",
+	"training/settings", "dataloader/datasize", "workflow", "workflow/proposal", "model",
+	"serve/measure", "inference/protocol", "serve/internal/queue", "serve/route", "serve/traffic",
+	"serve/auth", "serve/sample",
 	"internal/text/datetime", "internal/text/datetime/cron", "internal/text/datetime/timetable",
 	"internal/text/apijson", "internal/humanize", "internal/text/formula", "internal/wait/backoff",
-	"internal/run/explain", "internal/run/gpuerror", "internal/health", "internal/run/explain/timeline",
-	"internal/model/drift", "internal/series/usage", "cmd/weir/internal/drill", "internal/fault", "internal/transport/linkfail", "internal/notify", "internal/security/rbac",
-	"internal/control/overload", "internal/kernel", "internal/kernel/random", "internal/slurm", "cmd/weir/internal/cli/slurm/format",
-	"internal/model/forest", "internal/model/forest/lightgbm", "internal/model/forest/xgboost",
+	"state/explain", "internal/host/gpuerror", "internal/health", "state/explain/timeline",
+	"model/drift", "internal/series/usage", "cmd/weir/internal/drill", "internal/fault", "internal/transport/linkfail", "workflow/notify", "internal/security/rbac",
+	"internal/control/overload", "internal/kernel", "internal/kernel/random", "slurm", "cmd/weir/internal/cli/slurm/format",
+	"model/forest", "model/forest/lightgbm", "model/forest/xgboost",
 }
 
 var (

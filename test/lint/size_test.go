@@ -22,7 +22,7 @@ const (
 )
 
 // Every log entry can affect every part of the state, so the state machine has no limit on methods.
-const stateMachine = "internal/state"
+const stateMachine = "state"
 
 func TestCodeIsSmallAndDocumented(t *testing.T) {
 	for name, p := range load(t, packages.NeedSyntax, "...") {

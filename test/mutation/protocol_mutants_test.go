@@ -37,7 +37,7 @@ var protocolMutants = map[string][]protocolMutant{
 		}},
 		{"a worker takes a backup's values for another version (B11)", []patch{
 			{"training/server/responses.go", "p.state.Read(r.header.Version); err == nil", "p.state.Read(p.state.Oldest()); err == nil"},
-			{"training/sim/shortcuts.go", " && shard.Checksum(r.values) == published.header.Digest", " && shard.Checksum(r.values) != 0"},
+			{"test/sim/shortcuts.go", " && shard.Checksum(r.values) == published.header.Digest", " && shard.Checksum(r.values) != 0"},
 		}},
 		{"a joining copy lacks the sums that were previewed (C10)", []patch{
 			{"training/server/snapshot.go", "p.preview.void() //", "//"},
@@ -71,7 +71,7 @@ var protocolMutants = map[string][]protocolMutant{
 			},
 		}},
 		{"a worker waits for a checkpoint that was lost with a primary (B5)", []patch{
-			{"training/sim/worker.go", "if moved { // The frozen", "if false { // The frozen"},
+			{"test/sim/worker.go", "if moved { // The frozen", "if false { // The frozen"},
 		}},
 		{"an async backup keeps updates that the new primary lacks (B6)", []patch{
 			{"training/server/follower.go", "case p.deterministic():", "case true:"},
@@ -136,28 +136,28 @@ var protocolMutants = map[string][]protocolMutant{
 			{"training/worker/outbox.go", "inUse := computing && (!gate.IsFinal(e.Header.Partition) || (!isPush && gate.SharesMemory()))", "inUse := computing && (!gate.IsFinal(e.Header.Partition))"},
 		}},
 		{"a relay waits for a worker that has disconnected (C9)", []patch{
-			{"internal/transport/relay/relay.go", "p.senders = slices.DeleteFunc(p.senders, func(s sender) bool { return s.peer == peer })", ""},
+			{"training/relay/relay.go", "p.senders = slices.DeleteFunc(p.senders, func(s sender) bool { return s.peer == peer })", ""},
 		}},
 		{"a relayed sum lacks the request for a checkpoint (C9)", []patch{
-			{"internal/transport/relay/relay.go", "push.Flags |= training.FlagFreeze", ""},
+			{"training/relay/relay.go", "push.Flags |= training.FlagFreeze", ""},
 		}},
 	},
 	"coordinator": {
 		{"the job rolls back although a joining copy is in sync (B9)", []patch{
-			{"internal/state/assignment.go", "current = training.Inherit(current, servers)", ""},
+			{"state/assignment.go", "current = training.Inherit(current, servers)", ""},
 		}},
 		{"a deposed primary fails the job (I4)", []patch{
 			{
-				"internal/state/topology/copies.go",
+				"state/topology/copies.go",
 				"if o.ID.Role != weirv1.Role_ROLE_PS || len(o.Step.GetAssignment().GetCopies()) == 0 {",
 				"if true {",
 			},
 		}},
 		{"a failed link costs the last copy of a partition (L7)", []patch{
-			{"internal/state/late.go", `if proc.LastCopies(o.Step)[o.Task.Id] && (!late.LastCopy || late.Peer != "") {`, "if false {"},
+			{"state/late.go", `if proc.LastCopies(o.Step)[o.Task.Id] && (!late.LastCopy || late.Peer != "") {`, "if false {"},
 		}},
 		{"both ends of a failed link are set aside (L7)", []patch{
-			{"internal/state/late.go", "if !slices.ContainsFunc(others, func(t *weirv1.Task) bool { return t.Id == late.Peer }) {", "if false {"},
+			{"state/late.go", "if !slices.ContainsFunc(others, func(t *weirv1.Task) bool { return t.Id == late.Peer }) {", "if false {"},
 		}},
 	},
 }

@@ -12,7 +12,7 @@ import (
 
 // The simulator's package and tests.
 const (
-	simulatorDir  = "training/sim"
+	simulatorDir  = "test/sim"
 	simulatorTest = "TestAnySchedule"
 	replayTest    = "TestRegressionSeeds"
 )
@@ -25,7 +25,7 @@ var (
 	// restless makes the coordinators promote a backup in about half of the partitions with every assignment. That is not
 	// a bug, since the protocol must tolerate any move. It exercises moves away and back, which are otherwise too rare.
 	restless = patch{
-		"internal/state/assignment.go",
+		"state/assignment.go",
 		"topology.LeaveToSuccessors(copies, current)\n\t}",
 		`topology.LeaveToSuccessors(copies, current)
 		}

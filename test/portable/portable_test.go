@@ -16,7 +16,7 @@ import (
 func TestPythonModuleOnPortablePaths(t *testing.T) {
 	soak.Only(t)
 	interpreter := python.With(t, "torch")
-	const pkg = "./internal/runtime/program"
+	const pkg = "./inference/program"
 	tests := []string{"TestPythonRandomNumbersAreDeterministic", "TestPythonModuleErrorsAreReported/faults:Crashes"}
 	command := exec.CommandContext(t.Context(), portable.Build(t, "test -c", pkg), "-test.v", "-test.run", strings.Join(tests, "|"))
 	command.Dir, command.Env = filepath.Join("..", "..", pkg), append(os.Environ(), "WEIR_PYTHON="+interpreter)

@@ -3,7 +3,7 @@ package codec
 import (
 	"math"
 
-	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 // topKRatio is the sparsity of TopK, which sends one value in every topKRatio.

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/transport/wire"
+	"github.com/weir-ml/weir/model/sparse"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/training/shard"

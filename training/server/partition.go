@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/internal/invariant"
-	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/transport/wire"
+	"github.com/weir-ml/weir/model/sparse"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/shard"

@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/internal/invariant"
-	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/transport/wire"
+	"github.com/weir-ml/weir/model/sparse"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/training/shard"

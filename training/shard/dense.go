@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/internal/kernel"
-	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/model/sparse"
 	"github.com/weir-ml/weir/training/codec"
 	"github.com/weir-ml/weir/training/optim"
 )

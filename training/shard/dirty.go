@@ -3,7 +3,7 @@ package shard
 import (
 	"slices"
 
-	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 // changeTracker tracks which records of a table are dirty, so that an incremental checkpoint can skip the others (H5).

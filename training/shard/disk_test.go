@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 // fakeFile is an in-memory File that fails after a number of operations.

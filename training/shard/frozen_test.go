@@ -8,8 +8,8 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/internal/test/budget"
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 // rowsOf reads a table of a snapshot, and runs the callback between pieces.

@@ -5,7 +5,7 @@ import (
 	"fmt"
 
 	"github.com/weir-ml/weir/internal/kernel"
-	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 // Names holds the keys that a request reads from a table, and caches where the partition found their rows. A later push

@@ -7,7 +7,7 @@ import (
 	"unsafe"
 
 	"github.com/weir-ml/weir/internal/kernel/raw"
-	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 // rowID is the position of a record in its table. 0 means none.

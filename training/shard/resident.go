@@ -4,7 +4,7 @@ import (
 	"math"
 
 	"github.com/weir-ml/weir/internal/kernel"
-	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/model/sparse"
 	"github.com/weir-ml/weir/training/optim"
 )
 

@@ -3,7 +3,7 @@ package shard
 import (
 	"math"
 
-	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 // addToDigest adds a row to the table digest. An in-memory row is hashed lazily, once per digest request however often

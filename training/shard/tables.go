@@ -3,7 +3,7 @@ package shard
 import (
 	"fmt"
 
-	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 // ReadRows writes rows of a table at a published version to dst, Dimension values per key, and caches their locations

@@ -1,6 +1,6 @@
 package shard
 
-import "github.com/weir-ml/weir/internal/model/sparse"
+import "github.com/weir-ml/weir/model/sparse"
 
 // tableSnapshot is a snapshot of a table's rows, or of its keys awaiting admission.
 type tableSnapshot struct {

@@ -16,7 +16,7 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/internal/kernel/random"
-	"github.com/weir-ml/weir/internal/model/boost"
+	"github.com/weir-ml/weir/model/boost"
 	"github.com/weir-ml/weir/training/shard"
 )
 

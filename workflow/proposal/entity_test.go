@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-ml/weir/internal/model/boost"
+	"github.com/weir-ml/weir/model/boost"
 )
 
 func TestFindsEntities(t *testing.T) {

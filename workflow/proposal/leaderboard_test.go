@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/weir-ml/weir/internal/model/boost"
+	"github.com/weir-ml/weir/model/boost"
 )
 
 func TestAWinMustExceedChance(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/model/boost"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/boost"
 	"github.com/weir-ml/weir/workflow"
 )
 

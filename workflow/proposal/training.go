@@ -4,7 +4,7 @@ import (
 	"math"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/model/boost"
+	"github.com/weir-ml/weir/model/boost"
 )
 
 // defaultFactors is the embedding dimension of a network with categorical columns.

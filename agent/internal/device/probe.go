@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/weir-ml/weir/agent/internal/taskenv"
-	"github.com/weir-ml/weir/internal/run/gpuerror"
+	"github.com/weir-ml/weir/internal/host/gpuerror"
 )
 
 //go:embed probe.py

@@ -14,10 +14,10 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/host/atomicfile"
 	"github.com/weir-ml/weir/internal/host/checksum"
-	"github.com/weir-ml/weir/internal/serve/discovery"
-	"github.com/weir-ml/weir/internal/serve/route"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/internal/wait/backoff"
+	"github.com/weir-ml/weir/serve/discovery"
+	"github.com/weir-ml/weir/serve/route"
 )
 
 // Routes maintains the routing table file that the gateway watches. The file is replaced atomically, so a gateway can

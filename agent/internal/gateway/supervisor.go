@@ -31,9 +31,9 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/host/atomicfile"
 	"github.com/weir-ml/weir/internal/security/pki"
-	"github.com/weir-ml/weir/internal/serve/discovery"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/internal/wait/backoff"
+	"github.com/weir-ml/weir/serve/discovery"
 )
 
 // Config specifies a node's gateway.

@@ -26,9 +26,9 @@ import (
 	"github.com/weir-ml/weir/agent/internal/taskspec"
 	"github.com/weir-ml/weir/agent/internal/workdir"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/slurm"
-	"github.com/weir-ml/weir/internal/slurm/batch"
 	"github.com/weir-ml/weir/internal/wait/timescale"
+	"github.com/weir-ml/weir/slurm"
+	"github.com/weir-ml/weir/slurm/batch"
 )
 
 // Host is what a job needs from the node that runs it.

@@ -18,7 +18,7 @@ import (
 	"github.com/weir-ml/weir/agent/internal/process"
 	"github.com/weir-ml/weir/agent/internal/workdir"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/slurm/batch"
+	"github.com/weir-ml/weir/slurm/batch"
 )
 
 // srunStream fakes an srun that sends the same message forever. Send blocks until outputs is read.

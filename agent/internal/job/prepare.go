@@ -22,8 +22,8 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/security/vault"
-	"github.com/weir-ml/weir/internal/slurm/batch"
-	"github.com/weir-ml/weir/internal/slurm/launch"
+	"github.com/weir-ml/weir/slurm/batch"
+	"github.com/weir-ml/weir/slurm/launch"
 )
 
 // This file prepares a job on a node: its script, environment and working directory, and the Slurm commands.

@@ -28,9 +28,9 @@ import (
 	"github.com/weir-ml/weir/agent/internal/process"
 	"github.com/weir-ml/weir/agent/internal/taskenv"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/slurm"
-	"github.com/weir-ml/weir/internal/slurm/batch"
-	"github.com/weir-ml/weir/internal/slurm/launch"
+	"github.com/weir-ml/weir/slurm"
+	"github.com/weir-ml/weir/slurm/batch"
+	"github.com/weir-ml/weir/slurm/launch"
 )
 
 // maxStepTasks bounds the step tasks of all jobs on a node. Each occupies a thread of the agent, and the Go runtime

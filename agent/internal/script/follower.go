@@ -17,10 +17,10 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/host/uid"
 	"github.com/weir-ml/weir/internal/humanize"
-	"github.com/weir-ml/weir/internal/run/exact"
-	"github.com/weir-ml/weir/internal/run/hyperparams"
-	"github.com/weir-ml/weir/internal/run/journal"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/job/exact"
+	"github.com/weir-ml/weir/job/hyperparams"
+	"github.com/weir-ml/weir/job/journal"
 )
 
 const (

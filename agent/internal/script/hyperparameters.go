@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"unicode/utf8"
 
-	"github.com/weir-ml/weir/internal/run/hyperparams"
+	"github.com/weir-ml/weir/job/hyperparams"
 )
 
 // handleParameter adds a line of the parameters file to the record. It drops a line with a secret of the step, which the script's

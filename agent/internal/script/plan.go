@@ -19,7 +19,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/training/fork"
+	"github.com/weir-ml/weir/job/fork"
 	"github.com/weir-ml/weir/workflow"
 )
 

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/weir-ml/weir/internal/checkpoint/command"
+	"github.com/weir-ml/weir/checkpoint/command"
 )
 
 // A rank commits by writing a request to $WEIR_COMMITS/RANK, and waits until that file is gone. If the commit has

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/checkpoint/command"
+	"github.com/weir-ml/weir/checkpoint/command"
 	"github.com/weir-ml/weir/internal/test/soak"
 )
 

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/weir-ml/weir/internal/checkpoint/command"
+	"github.com/weir-ml/weir/checkpoint/command"
 	"github.com/weir-ml/weir/internal/wait"
 )
 

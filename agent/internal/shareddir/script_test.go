@@ -11,9 +11,9 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/checkpoint/command"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/checkpoint/command"
 )
 
 // meteredStore counts the bytes that are read, and can fail the writes of files.

@@ -13,9 +13,9 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/checkpoint/command"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/checkpoint/command"
 )
 
 // A machine downloads only the shares of its own ranks (CK8). A launcher such as torchrun decides which those are, so a rank

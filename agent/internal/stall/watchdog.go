@@ -1,6 +1,6 @@
 // Package stall is the agent's part of stall detection for commands. It reports when a process is idle, and reads its
 // stacks when the leader asks for them. It never decides that a command has stalled: most ranks of a healthy gang are
-// silent, and only the replicated state sees all of them (internal/state/stall.go).
+// silent, and only the replicated state sees all of them (state/stall.go).
 //
 // Start with Watchdog.
 package stall

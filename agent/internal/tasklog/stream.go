@@ -6,8 +6,8 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/weir-ml/weir/internal/host/gpuerror"
 	"github.com/weir-ml/weir/internal/humanize"
-	"github.com/weir-ml/weir/internal/run/gpuerror"
 	"github.com/weir-ml/weir/internal/security/redact"
 )
 

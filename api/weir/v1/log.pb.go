@@ -27,7 +27,7 @@ const (
 // Entry is one command to the state machine. It contains every nondeterministic input, such as times and ids.
 type Entry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The log format that a reader must support (see package internal/state). A coordinator exits if it encounters a
+	// The log format that a reader must support (see package state). A coordinator exits if it encounters a
 	// newer format.
 	Format uint32                 `protobuf:"varint,1,opt,name=format,proto3" json:"format,omitempty"`
 	Time   *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`

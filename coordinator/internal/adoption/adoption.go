@@ -11,10 +11,10 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/weir-ml/weir/coordinator/internal/core/logarchive"
-	"github.com/weir-ml/weir/coordinator/runs"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/state"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/runs"
 )
 
 // maxSamples limits how many files, and how many models, are looked up. Calls to the store wait for the lookups.

@@ -10,7 +10,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/humanize"
-	"github.com/weir-ml/weir/internal/model/drift"
+	"github.com/weir-ml/weir/model/drift"
 )
 
 // The values of ShowRecordsResponse.drift.

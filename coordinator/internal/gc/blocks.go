@@ -7,7 +7,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/security/rbac"
-	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/state/access"
 )
 
 // The block cache is charged to no team, so it cannot keep one from working. A step decodes a missing block again, so

@@ -10,8 +10,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/labeling"
-	"github.com/weir-ml/weir/internal/serve/feedback"
-	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/serve/feedback"
+	"github.com/weir-ml/weir/state/access"
 	"google.golang.org/protobuf/proto"
 )
 

@@ -19,7 +19,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/serve/feedback"
+	"github.com/weir-ml/weir/serve/feedback"
 )
 
 const (

@@ -11,8 +11,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
+	"github.com/weir-ml/weir/checkpoint/command"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/checkpoint/command"
 )
 
 // pass is one scan of the store.

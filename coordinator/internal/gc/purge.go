@@ -15,8 +15,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/state"
 	"github.com/weir-ml/weir/workflow"
 )
 

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/state"
+	"github.com/weir-ml/weir/state"
 )
 
 func TestOldBackupReportsWhatWasDeleted(t *testing.T) {

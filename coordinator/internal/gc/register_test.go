@@ -7,8 +7,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/model/private"
 	"github.com/weir-ml/weir/model/foreign"
+	"github.com/weir-ml/weir/model/private"
 )
 
 func TestVerificationRecordsAreKeptAsLongAsTheirVersion(t *testing.T) {

@@ -10,16 +10,16 @@ import (
 	"strings"
 	"time"
 
+	"github.com/weir-ml/weir/checkpoint/tablestore"
 	"github.com/weir-ml/weir/coordinator/internal/labeling"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/checkpoint/tablestore"
-	"github.com/weir-ml/weir/internal/model/private"
-	"github.com/weir-ml/weir/internal/model/rowfile"
 	"github.com/weir-ml/weir/internal/security/scope"
 	"github.com/weir-ml/weir/internal/series/usage"
-	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/private"
+	"github.com/weir-ml/weir/model/rowfile"
+	"github.com/weir-ml/weir/state/access"
 )
 
 // unit is a key, or a directory whose keys are kept or deleted together.

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/checkpoint"
+	"github.com/weir-ml/weir/checkpoint/tablestore"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/checkpoint/tablestore"
 )
 
 // The chunks of a large embedding table are deleted with the checkpoints of their run, unless a later job shares them. A pass

@@ -11,8 +11,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
-	"github.com/weir-ml/weir/internal/checkpoint/tablestore"
-	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/checkpoint/tablestore"
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 // commitTable writes a checkpoint with some stored chunks and a new one.

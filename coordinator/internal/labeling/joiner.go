@@ -16,8 +16,8 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/security/scope"
-	"github.com/weir-ml/weir/internal/serve/feedback"
-	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/serve/feedback"
+	"github.com/weir-ml/weir/state/access"
 	"google.golang.org/protobuf/proto"
 )
 

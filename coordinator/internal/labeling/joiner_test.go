@@ -17,7 +17,7 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/serve/feedback"
+	"github.com/weir-ml/weir/serve/feedback"
 	"github.com/weir-ml/weir/serve/traffic"
 )
 

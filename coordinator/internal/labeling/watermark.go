@@ -6,7 +6,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/serve/feedback"
+	"github.com/weir-ml/weir/serve/feedback"
 )
 
 const (

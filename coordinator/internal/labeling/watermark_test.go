@@ -15,7 +15,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/serve/feedback"
+	"github.com/weir-ml/weir/serve/feedback"
 	"github.com/weir-ml/weir/serve/traffic"
 )
 

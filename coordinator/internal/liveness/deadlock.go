@@ -5,8 +5,8 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/state/stateview"
 )
 
 // A job is deadlocked if all its processes keep reporting that they are waiting only for each other, and the leader has

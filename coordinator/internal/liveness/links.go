@@ -10,9 +10,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/transport/linkfail"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/stateview"
 )
 
 // suspicions holds the failed links that the processes of each training job have reported. RPC handlers only add

@@ -19,12 +19,12 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/metrics"
 	"github.com/weir-ml/weir/coordinator/internal/core/progress"
 	"github.com/weir-ml/weir/coordinator/internal/stepcache"
-	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/rules"
-	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/rules"
+	"github.com/weir-ml/weir/state/schedule"
+	"github.com/weir-ml/weir/state/stateview"
 )
 
 // Monitor is the leader's failure detector.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/state/stateview"
 )
 
 func TestUnresponsiveTasks(t *testing.T) {

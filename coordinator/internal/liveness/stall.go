@@ -9,10 +9,10 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/humanize"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/stateview"
-	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/stateview"
+	"github.com/weir-ml/weir/state/taskid"
 )
 
 // A job is reported as stalled when its next training step is overdue (L9). If no cause is known, the report comes later,

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/state/stateview"
 )
 
 func TestStallNamesWhatTheJobWaitsFor(t *testing.T) {

@@ -4,8 +4,8 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait/timescale"
+	"github.com/weir-ml/weir/state/stateview"
 )
 
 // A process that has exited is known to have failed, but a silent process may only be slow. The timeout for silence

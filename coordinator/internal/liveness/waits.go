@@ -7,7 +7,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/state/stateview"
 )
 
 // maxWaitAge is the age up to which a report of a wait counts as current. Processes send one every second.

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/runs"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/runs"
+	"github.com/weir-ml/weir/state/stateview"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 )

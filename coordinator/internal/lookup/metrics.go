@@ -10,7 +10,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/history"
 	"github.com/weir-ml/weir/internal/series"
-	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/state/rules"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )

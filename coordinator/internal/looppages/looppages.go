@@ -16,9 +16,9 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/run/loops"
-	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/state/stateview"
 	"github.com/weir-ml/weir/workflow"
+	"github.com/weir-ml/weir/workflow/loops"
 	"google.golang.org/protobuf/proto"
 )
 

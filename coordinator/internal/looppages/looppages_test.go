@@ -16,10 +16,10 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/looppages"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/run/loops"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/stateview"
 	"github.com/weir-ml/weir/workflow"
+	"github.com/weir-ml/weir/workflow/loops"
 	"google.golang.org/protobuf/proto"
 )
 

@@ -9,9 +9,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/model/rowfile"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
+	"github.com/weir-ml/weir/model/rowfile"
 )
 
 // Files are the files of a version, by their names in a pulled model.

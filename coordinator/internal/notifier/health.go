@@ -8,7 +8,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/health"
 	"github.com/weir-ml/weir/internal/humanize"
-	"github.com/weir-ml/weir/internal/state/outbox"
+	"github.com/weir-ml/weir/state/outbox"
 )
 
 // A notification is reported as overdue once it has been pending for overdueAfter. A failed or dropped notification stays

@@ -7,8 +7,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
-	"github.com/weir-ml/weir/internal/notify"
-	"github.com/weir-ml/weir/internal/state"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/workflow/notify"
 )
 
 var (

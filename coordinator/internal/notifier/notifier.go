@@ -15,11 +15,11 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
-	"github.com/weir-ml/weir/internal/notify"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/outbox"
-	"github.com/weir-ml/weir/internal/state/rules"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/outbox"
+	"github.com/weir-ml/weir/state/rules"
+	"github.com/weir-ml/weir/workflow/notify"
 )
 
 // Explainer returns the root cause of the failure that a run had at a given time, from its logs, or "".

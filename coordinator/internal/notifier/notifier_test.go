@@ -20,9 +20,9 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/core/keyring"
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
-	"github.com/weir-ml/weir/internal/notify"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/outbox"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/outbox"
+	"github.com/weir-ml/weir/workflow/notify"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 )

@@ -20,9 +20,9 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/memo"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/runnames"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/runnames"
 )
 
 // maxReasons limits the cached results. It exceeds the intervals of the longest backfill.

@@ -10,8 +10,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/humanize"
-	"github.com/weir-ml/weir/internal/state/runnames"
 	"github.com/weir-ml/weir/internal/text/lazyregexp"
+	"github.com/weir-ml/weir/state/runnames"
 	"github.com/weir-ml/weir/workflow"
 )
 

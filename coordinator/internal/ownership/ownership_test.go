@@ -10,7 +10,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	teamscope "github.com/weir-ml/weir/internal/security/scope"
-	"github.com/weir-ml/weir/internal/state"
+	"github.com/weir-ml/weir/state"
 )
 
 // accessFixture is the state of a TLS-only cluster, with helpers that change its access rules.

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/state"
+	"github.com/weir-ml/weir/state"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
 )

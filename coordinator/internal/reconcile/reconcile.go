@@ -18,9 +18,9 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/audit"
 	"github.com/weir-ml/weir/coordinator/internal/core/logarchive"
-	"github.com/weir-ml/weir/coordinator/runs"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/state"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/runs"
 )
 
 // Evidence is what the blob store records about the time after a restored state.

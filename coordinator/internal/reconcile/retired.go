@@ -9,8 +9,8 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/audit"
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/internal/core/logarchive"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/rules"
 )
 
 // forkMargin covers the clock skew between two timelines, and the time that a restore takes after it has read the audit log.

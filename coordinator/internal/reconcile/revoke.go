@@ -9,9 +9,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/security/rbac"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/access"
-	"github.com/weir-ml/weir/internal/state/rules"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/access"
+	"github.com/weir-ml/weir/state/rules"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 )

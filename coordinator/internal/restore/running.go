@@ -18,7 +18,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/logarchive"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/security/pki"
-	"github.com/weir-ml/weir/internal/state"
+	"github.com/weir-ml/weir/state"
 )
 
 // watchTime is how long a restore looks for signs of a running cluster. A busy leader archives a segment every second.

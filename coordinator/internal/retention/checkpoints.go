@@ -12,8 +12,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/gc"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/run/runview"
-	"github.com/weir-ml/weir/internal/state"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/runview"
 )
 
 // deletionsPerLock bounds how long DeleteCheckpoints delays changes to other runs.

@@ -17,12 +17,12 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/internal/labeling"
 	"github.com/weir-ml/weir/coordinator/internal/routing"
-	"github.com/weir-ml/weir/internal/serve/feedback"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/deploy"
-	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/serve/feedback"
 	"github.com/weir-ml/weir/serve/traffic"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/deploy"
+	"github.com/weir-ml/weir/state/stateview"
 )
 
 // Controller runs the rollouts and autoscaling of all deployments. It is safe for concurrent use.

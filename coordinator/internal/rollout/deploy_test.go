@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/state/stateview"
 )
 
 func TestSpecifiesCPU(t *testing.T) {

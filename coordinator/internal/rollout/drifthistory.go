@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/model/drift"
+	"github.com/weir-ml/weir/model/drift"
 )
 
 // UsedSince returns the sorted names of the deployments that have completed an interval with requests since a time.

@@ -12,8 +12,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/state/deploy"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/state/deploy"
 	"google.golang.org/protobuf/proto"
 )
 

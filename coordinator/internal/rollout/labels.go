@@ -4,8 +4,8 @@ import (
 	"context"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/stateview"
 )
 
 // joinLabels turns logged requests and their feedback into training data until ctx is canceled.

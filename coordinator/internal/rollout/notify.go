@@ -6,9 +6,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/notifier"
-	"github.com/weir-ml/weir/internal/notify"
-	"github.com/weir-ml/weir/internal/state/deploy"
 	"github.com/weir-ml/weir/serve/traffic"
+	"github.com/weir-ml/weir/state/deploy"
+	"github.com/weir-ml/weir/workflow/notify"
 )
 
 // notifyOfVerdict raises an alert if an A/B test has a verdict that needs a user's action, because the plan does not act

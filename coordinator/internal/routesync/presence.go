@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/serve/discovery"
+	"github.com/weir-ml/weir/serve/discovery"
 )
 
 // An agent polls its gateway every second. It sends the gateway's load in place of its next heartbeat, so a plain

@@ -2,7 +2,7 @@ package routing
 
 import (
 	"github.com/weir-ml/weir/internal/health"
-	"github.com/weir-ml/weir/internal/state"
+	"github.com/weir-ml/weir/state"
 )
 
 // Gateways returns the health of the connected nodes' gateways. A gateway counts as available if its agent has not

@@ -7,9 +7,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/health"
-	"github.com/weir-ml/weir/internal/serve/route"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/deploy"
+	"github.com/weir-ml/weir/serve/route"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/deploy"
 )
 
 // RecentLosses returns the recent losses of the serving processes that m shows, most recent first. It omits processes that

@@ -17,12 +17,12 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/internal/routesync"
-	"github.com/weir-ml/weir/internal/serve/route"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/deploy"
-	"github.com/weir-ml/weir/internal/state/rules"
-	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/serve/route"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/deploy"
+	"github.com/weir-ml/weir/state/rules"
+	"github.com/weir-ml/weir/state/stateview"
 	"google.golang.org/protobuf/proto"
 )
 

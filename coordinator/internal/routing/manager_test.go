@@ -12,9 +12,9 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/core/keyring"
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
-	"github.com/weir-ml/weir/internal/serve/route"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/serve/route"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/stateview"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 )

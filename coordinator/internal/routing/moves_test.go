@@ -10,10 +10,10 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/serve/auth"
-	"github.com/weir-ml/weir/internal/serve/route"
-	"github.com/weir-ml/weir/internal/state/rules"
-	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/serve/auth"
+	"github.com/weir-ml/weir/serve/route"
+	"github.com/weir-ml/weir/state/rules"
+	"github.com/weir-ml/weir/state/stateview"
 )
 
 // joinChart registers the nodes of the Helm chart: the serving agent n1, and the engine "pods".

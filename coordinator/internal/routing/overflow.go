@@ -6,10 +6,10 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/serve/route"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/deploy"
-	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/serve/route"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/deploy"
+	"github.com/weir-ml/weir/state/stateview"
 )
 
 const (

@@ -7,8 +7,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/serve/route"
-	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/serve/route"
+	"github.com/weir-ml/weir/state/stateview"
 )
 
 func TestOverflowPoolTakesOnlyFreeMemory(t *testing.T) {

@@ -8,11 +8,11 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/run/wording"
-	"github.com/weir-ml/weir/internal/serve/route"
-	"github.com/weir-ml/weir/internal/state/stateview"
-	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/serve/route"
+	"github.com/weir-ml/weir/state/stateview"
+	"github.com/weir-ml/weir/state/taskid"
+	"github.com/weir-ml/weir/workflow/wording"
 	"google.golang.org/protobuf/proto"
 )
 

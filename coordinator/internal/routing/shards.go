@@ -7,10 +7,10 @@ import (
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/serve/route"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/serve/route"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/stateview"
 )
 
 // resize commits the first of a resize's alternatives for which the nodes have the memory.

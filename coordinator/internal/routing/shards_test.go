@@ -6,8 +6,8 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/serve/route"
-	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/serve/route"
+	"github.com/weir-ml/weir/state/stateview"
 )
 
 func TestTableThatFitsNoNodeIsSharded(t *testing.T) {

@@ -9,13 +9,13 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/security/rbac"
-	"github.com/weir-ml/weir/internal/serve/auth"
-	"github.com/weir-ml/weir/internal/serve/route"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/access"
-	"github.com/weir-ml/weir/internal/state/deploy"
-	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/serve/auth"
+	"github.com/weir-ml/weir/serve/route"
 	"github.com/weir-ml/weir/serve/traffic"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/access"
+	"github.com/weir-ml/weir/state/deploy"
+	"github.com/weir-ml/weir/state/stateview"
 	"google.golang.org/protobuf/proto"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/security/rbac"
-	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/serve/traffic"
+	"github.com/weir-ml/weir/state"
 )
 
 // accessFixture is the state of a TLS-only cluster, with helpers that change its access rules.

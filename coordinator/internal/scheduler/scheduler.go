@@ -1,4 +1,4 @@
-// Package scheduler is the leader's loop around the pure scheduling queue (coordinator/schedule). It feeds the queue from
+// Package scheduler is the leader's loop around the pure scheduling queue (state/schedule). It feeds the queue from
 // the state, consults the step cache, and commits the placements and preemptions of each plan.
 //
 // The goroutine that calls Scheduler.Run owns the queue. Others read the immutable Snapshot that it publishes after each
@@ -22,14 +22,14 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/liveness"
 	"github.com/weir-ml/weir/coordinator/internal/stepcache"
 	"github.com/weir-ml/weir/coordinator/internal/utilization"
-	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/security/rbac"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/access"
-	"github.com/weir-ml/weir/internal/state/gangplan"
-	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/access"
+	"github.com/weir-ml/weir/state/gangplan"
+	"github.com/weir-ml/weir/state/schedule"
+	"github.com/weir-ml/weir/state/stateview"
 )
 
 const (

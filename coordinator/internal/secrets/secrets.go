@@ -22,10 +22,10 @@ import (
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/security/redact"
 	"github.com/weir-ml/weir/internal/security/vault"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/access"
-	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/access"
+	"github.com/weir-ml/weir/state/stateview"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )

@@ -16,8 +16,8 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/logarchive"
 	"github.com/weir-ml/weir/coordinator/internal/reconcile"
 	"github.com/weir-ml/weir/internal/host/shell"
-	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/state"
 )
 
 const (

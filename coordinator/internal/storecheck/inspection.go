@@ -10,16 +10,16 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/checkpoint"
+	"github.com/weir-ml/weir/checkpoint/command"
+	"github.com/weir-ml/weir/checkpoint/tablestore"
 	"github.com/weir-ml/weir/coordinator/internal/gc"
 	"github.com/weir-ml/weir/coordinator/internal/modelfiles"
+	"github.com/weir-ml/weir/inference/reader"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/checkpoint/command"
-	"github.com/weir-ml/weir/internal/checkpoint/reader"
-	"github.com/weir-ml/weir/internal/checkpoint/tablestore"
-	"github.com/weir-ml/weir/internal/model/private"
-	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/private"
+	"github.com/weir-ml/weir/state/access"
 )
 
 // maxComplete bounds Check.complete.

@@ -13,7 +13,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/state/retain"
+	"github.com/weir-ml/weir/state/retain"
 )
 
 // archiveOwner is the owner of the batches of finished runs. Each names its predecessor, so a lost one ends the check.

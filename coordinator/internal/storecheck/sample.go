@@ -10,8 +10,8 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/alarm"
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/state"
 )
 
 const (

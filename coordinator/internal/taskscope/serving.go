@@ -7,11 +7,11 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/checkpoint/tablestore"
-	"github.com/weir-ml/weir/internal/model/private"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/access"
-	"github.com/weir-ml/weir/internal/state/deploy"
+	"github.com/weir-ml/weir/checkpoint/tablestore"
+	"github.com/weir-ml/weir/model/private"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/access"
+	"github.com/weir-ml/weir/state/deploy"
 )
 
 const trainings = "trainings/"

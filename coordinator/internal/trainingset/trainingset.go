@@ -11,10 +11,10 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/security/scope"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/access"
-	"github.com/weir-ml/weir/internal/training/warmstart"
+	"github.com/weir-ml/weir/job/warmstart"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/access"
 	"github.com/weir-ml/weir/workflow"
 )
 

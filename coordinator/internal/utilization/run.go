@@ -10,7 +10,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/series/usage"
-	"github.com/weir-ml/weir/internal/state/taskid"
+	"github.com/weir-ml/weir/state/taskid"
 	"golang.org/x/sync/errgroup"
 )
 

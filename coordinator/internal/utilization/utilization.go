@@ -12,12 +12,12 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/security/rbac"
 	"github.com/weir-ml/weir/internal/series/usage"
-	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/state/access"
+	"github.com/weir-ml/weir/state/schedule"
 	"google.golang.org/protobuf/proto"
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
 	"github.com/weir-ml/weir/internal/kernel/raw"
-	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 // Encoder collects records, and encodes them as a block. It is not safe for concurrent use.

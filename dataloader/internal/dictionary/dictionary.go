@@ -14,7 +14,7 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/internal/kernel/raw"
-	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 // Scratch is a temporary file. It needs 16 bytes for each distinct key of each run.

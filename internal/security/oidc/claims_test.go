@@ -8,7 +8,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/security/oidc"
 	"github.com/weir-ml/weir/internal/security/oidc/oidctest"
-	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/state/access"
 )
 
 type claims = map[string]any

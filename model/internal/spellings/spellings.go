@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 // A Detector tracks up to MaxVocabulary values. Beyond that it samples the values whose hashes end in enough zero bits,

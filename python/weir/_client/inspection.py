@@ -51,7 +51,7 @@ def inspect(run: Run, at: int, step: str, *, quiet: bool) -> Inspection:
 
 
 def diverge(runs: Sequence[Run], step: str, *, quiet: bool) -> dict[str, Any]:
-    """Find where two jobs part, as Diverge in internal/run/inspection does."""
+    """Find where two jobs part, as Diverge in training/inspection does."""
     jobs = [_training_step(run, step) for run in runs]
     if any(job.get("reproducible") for job in jobs):
         query = "&".join(f"runs={run.id}&journals={job['name']}" for run, job in zip(runs, jobs, strict=True))

@@ -53,7 +53,7 @@ class ByteCount(TypedDict, total=False):
     bytes: int
 
 
-# Building and describing a module: internal/runtime/program/describe.go.
+# Building and describing a module: inference/program/describe.go.
 
 
 class Label(TypedDict):
@@ -221,7 +221,7 @@ class ReleaseRequest(TypedDict):
     parameters: Region | None
 
 
-# Outputs and gradients: internal/runtime/program/gradient.go.
+# Outputs and gradients: inference/program/gradient.go.
 
 
 class BatchRequest(TypedDict):
@@ -273,7 +273,7 @@ class StoredGradientRequest(GradientRequest):
     step: NotRequired[int]
 
 
-# Pipelines: internal/runtime/program/pipeline.go.
+# Pipelines: inference/program/pipeline.go.
 
 _Pass = TypedDict("_Pass", {"pass": int})
 
@@ -300,7 +300,7 @@ class PassRequest(_Pass):
     send_at: NotRequired[int]
 
 
-# Retrieval models: internal/runtime/program/towers.go.
+# Retrieval models: inference/program/towers.go.
 
 
 class TowerRequest(TypedDict):
@@ -326,7 +326,7 @@ class PairRequest(TypedDict):
     weights: NotRequired[Tensor]
 
 
-# State that a model does not store: internal/runtime/program/unsaved.go.
+# State that a model does not store: inference/program/unsaved.go.
 
 
 class UnsavedRequest(TypedDict):
@@ -363,7 +363,7 @@ class ForkResponse(TypedDict, total=False):
     how: str  # how the process has ended
 
 
-# Imported models: internal/runtime/imported/process.go.
+# Imported models: inference/imported/process.go.
 
 
 class RuntimeRequest(Request, total=False):

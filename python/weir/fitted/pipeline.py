@@ -26,7 +26,7 @@ from weir._shared.usercode import is_installed
 from weir.fitted.recognition import is_instance
 from weir.kinds import class_name
 
-# The files of a model's directory, as in internal/runtime/imported/pipeline.go.
+# The files of a model's directory, as in inference/imported/pipeline.go.
 MANIFEST_FILE, PICKLE_FILE, PINS_FILE, FALLBACK_FILE = "sklearn.json", "model.pkl", "fitted.lock", "unverified.onnx"
 PYTHON = "{}.{}".format(*sys.version_info[:2])
 MISSING_STRINGS = {"nan": np.nan, "none": None, "empty": ""}

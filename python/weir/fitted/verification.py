@@ -12,7 +12,7 @@ import numpy as np
 from weir.fitted.inputs import Records
 from weir.kinds import class_name
 
-# As in internal/runtime/imported/records.go and model/foreign/verification.go.
+# As in inference/imported/records.go and model/foreign/verification.go.
 RECORDS_FILE, MAX_RECORDS, MAX_BYTES = "weir-records.json", 16, 4 << 20
 # How far a conversion may be off, in standard deviations of the predictions. It is half of the documented 1e-5, because
 # the built-in runtime rounds differently from onnxruntime, which is used here.

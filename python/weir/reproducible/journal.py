@@ -2,7 +2,7 @@
 
 An *update* is a call of an optimizer's `step`, or of a GradScaler's, which may skip the optimizer. A *step* is a series of
 updates by different optimizers. It ends when one of them updates again, at the end of an iteration of a resumable loop, at
-a commit, and at exit. internal/run/journal describes the fields of an entry.
+a commit, and at exit. job/journal describes the fields of an entry.
 """
 
 from __future__ import annotations

@@ -11,10 +11,10 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/model/drift"
-	"github.com/weir-ml/weir/internal/serve/sample"
+	"github.com/weir-ml/weir/inference/protocol"
 	"github.com/weir-ml/weir/model"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/model/drift"
+	"github.com/weir-ml/weir/serve/sample"
 )
 
 // Endpoint is a model version under the name by which clients request it.

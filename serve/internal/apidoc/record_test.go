@@ -8,10 +8,10 @@ import (
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
 
+	"github.com/weir-ml/weir/inference/protocol"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/text/datetime"
 	"github.com/weir-ml/weir/model"
-	"github.com/weir-ml/weir/serve/protocol"
 )
 
 // customers returns a model with a column of each kind.

@@ -15,8 +15,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/client"
-	"github.com/weir-ml/weir/internal/run/runview"
-	"github.com/weir-ml/weir/internal/training/settings"
+	"github.com/weir-ml/weir/state/runview"
+	"github.com/weir-ml/weir/training/settings"
 )
 
 // Cluster runs generated jobs.

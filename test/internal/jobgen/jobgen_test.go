@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/weir-ml/weir/internal/test/budget"
-	"github.com/weir-ml/weir/internal/training/settings"
+	"github.com/weir-ml/weir/training/settings"
 )
 
 // rowsOf returns the settings that a job states. Every job has data.

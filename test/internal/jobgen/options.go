@@ -66,7 +66,7 @@ var (
 // InProcess lists the kinds that can run in virtual time.
 var InProcess = []Kind{Network, Embedding, Trees, Retrieval}
 
-// options are tried with every kind. Each row of the table in internal/training/settings needs at least one.
+// options are tried with every kind. Each row of the table in training/settings needs at least one.
 var options = []option{
 	// The data.
 	"data.spike: true; split.normalize: none",

@@ -11,7 +11,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/run/runview"
+	"github.com/weir-ml/weir/state/runview"
 )
 
 // submit starts a run and returns its id.

@@ -124,7 +124,7 @@ func (j job) script(limit time.Duration) string {
 // race detector.
 func (j job) racePackages() string {
 	return `$(go list -f '{{.ImportPath}} {{.Imports}} {{.TestImports}} {{.XTestImports}}' ` + j.race +
-		` | grep -E '[[ /]sync[]/ ]' | cut -d ' ' -f 1 | grep -vE '/(internal/state|training/sim|cmd/weir/internal/bench)$')`
+		` | grep -E '[[ /]sync[]/ ]' | cut -d ' ' -f 1 | grep -vE '/(state|test/sim|cmd/weir/internal/bench)$')`
 }
 
 // testPackages returns the arguments of 'go test' that select the job's packages. With -o, Go keeps the test binaries, and later

@@ -39,7 +39,7 @@ var core = []string{
 // jobs is the soak. A job takes at most eight minutes. If one outgrows its time, split it or reduce its sizes.
 var jobs = []job{
 	{name: "simulator", minutes: 5, contents: "the training protocol with 20,000 fresh schedules", tests: map[string]string{
-		"training/sim": "TestSoak",
+		"test/sim": "TestSoak",
 	}},
 	{name: "protocol-mutants", minutes: 4, contents: "planted and past bugs of the training protocol, and needless partition moves", tests: map[string]string{
 		"test/mutation": "TestProtocolMutantsAreCaught TestRegressionMutantsAreCaught TestRestlessPartitions",
@@ -67,11 +67,11 @@ var jobs = []job{
 	{name: "race-libraries", minutes: 6, contents: "the race detector on data loading and the internal packages", race: "./dataloader/... ./internal/..."},
 	{name: "properties", minutes: 4, contents: "property tests with many seeds", tests: map[string]string{
 		"coordinator/internal/gc": "TestMemoryDoesNotGrowWithTheStore",
-		"coordinator/schedule/replay": `TestAllJobsFinishWithoutOvercommit TestBackfillNeverMovesAReservedStart TestLargeJobDoesNotStarve
+		"state/schedule/replay": `TestAllJobsFinishWithoutOvercommit TestBackfillNeverMovesAReservedStart TestLargeJobDoesNotStarve
 			TestLaterWorkDoesNotDelayTheHead TestLimitsAreEnforced TestQuotasAreGuaranteed TestReplayIsDeterministic TestSharesFollowWeights`,
-		"internal/state": "TestEveryIntervalHasOneRunOrOneAlert",
-		"training":       "TestArrangeConvergesUnderRandomChanges",
-		"worker":         "TestChainedJobsEqualOneJob TestWarmStartBeginsAsItsParent",
+		"state":    "TestEveryIntervalHasOneRunOrOneAlert",
+		"training": "TestArrangeConvergesUnderRandomChanges",
+		"worker":   "TestChainedJobsEqualOneJob TestWarmStartBeginsAsItsParent",
 	}},
 	{name: "statistics", minutes: 6, contents: "error rates of rollout verdicts, also on heavy-tailed rewards, and autoscaling", tests: map[string]string{
 		"serve/traffic": `TestCanaries TestFalsePositiveRateIsBounded TestOnePointImprovementIsDetected TestReplicasFollowTheLoad
@@ -317,8 +317,8 @@ var jobs = []job{
 		"worker":   "TestPythonLoopPatterns",
 	}},
 	{name: "torch-modules", minutes: 4, contents: "hidden state in each kind of module, stages that keep values, and forks", tests: map[string]string{
-		"internal/runtime/program": "TestPythonHiddenStateIsReproducedOrRefused TestPythonShardsAcceptStagesThatOnlyKeepValues",
-		"test/e2e":                 "TestPythonForksMatchPyTorch",
+		"inference/program": "TestPythonHiddenStateIsReproducedOrRefused TestPythonShardsAcceptStagesThatOnlyKeepValues",
+		"test/e2e":          "TestPythonForksMatchPyTorch",
 	}},
 	{name: "torch-examples", minutes: 3, contents: "the examples with PyTorch, and the benchmarks beside it at a small size", tests: e2e(`
 		TestPythonStagedExampleEndsInAHuggingFaceDirectory TestPythonLanguageModelExampleEndsInAHuggingFaceDirectory
@@ -386,9 +386,9 @@ var jobs = []job{
 		"dataloader": "TestPythonParquetWriters",
 	}},
 	{name: "differential", minutes: 4, contents: "tables, formulas, imported models and searches against other libraries", tests: map[string]string{
-		"dataloader/source":         "TestPythonToolsReadTheSameTables",
-		"internal/runtime/imported": "TestPythonExportsMatchONNXRuntime TestPythonTreesMatchTheirLibraries",
-		"worker/internal/operator":  "TestPythonFormulasMatchDuckDB",
-		"workflow/internal/search":  "TestPythonSearchMatchesOptuna",
+		"dataloader/source":        "TestPythonToolsReadTheSameTables",
+		"inference/imported":       "TestPythonExportsMatchONNXRuntime TestPythonTreesMatchTheirLibraries",
+		"worker/internal/operator": "TestPythonFormulasMatchDuckDB",
+		"workflow/internal/search": "TestPythonSearchMatchesOptuna",
 	}},
 }

@@ -3173,7 +3173,7 @@ export interface components {
         FindObjectsResponse: {
             missing?: string[];
         };
-        /** @description Fingerprint holds hashes of decoded records; see internal/data/stream/fingerprint.go. */
+        /** @description Fingerprint holds hashes of decoded records; see dataloader/stream/fingerprint.go. */
         Fingerprint: {
             /** @description The hashes of the first and the last record. */
             first?: number;

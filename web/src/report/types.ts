@@ -1,4 +1,4 @@
-// The evaluation report, as internal/model/evaluation defines it. The API passes it through as JSON, so it is not in the schema.
+// The evaluation report, as model/evaluation defines it. The API passes it through as JSON, so it is not in the schema.
 import type { Paint } from '../chart'
 
 export type Metrics = Record<string, number | undefined>

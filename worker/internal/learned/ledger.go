@@ -1,5 +1,5 @@
 // Package learned records which files and partitions a model has learned, and decides what a warm start does with data that
-// has changed since (E8 in internal/training/warmstart/DESIGN.md). It is pure: the caller reads the records. Start with Ledger
+// has changed since (E8 in job/warmstart/DESIGN.md). It is pure: the caller reads the records. Start with Ledger
 // and Plan.
 package learned
 

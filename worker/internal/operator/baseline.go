@@ -5,10 +5,10 @@ import (
 	"encoding/json"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/model/drift"
-	"github.com/weir-ml/weir/internal/model/rowfile/rowdisk"
-	"github.com/weir-ml/weir/internal/runtime/scoring"
+	"github.com/weir-ml/weir/inference/scoring"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/drift"
+	"github.com/weir-ml/weir/model/rowfile/rowdisk"
 )
 
 // TrainingData returns the value of model.Trained.TrainingData for a model that was trained on data.

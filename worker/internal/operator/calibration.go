@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/weir-ml/weir/internal/model/evaluation"
+	"github.com/weir-ml/weir/model/evaluation"
 )
 
 // measureCalibration prepares s, which has not scored v yet, for checkCalibration.

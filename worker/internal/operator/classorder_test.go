@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/weir-ml/weir/dataloader/source"
+	"github.com/weir-ml/weir/inference/imported/importedtest"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/runtime/imported/importedtest"
 	"github.com/weir-ml/weir/worker/internal/operator"
 )
 

@@ -8,10 +8,10 @@ import (
 
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/inference/program"
+	"github.com/weir-ml/weir/inference/reader"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/bucket"
-	"github.com/weir-ml/weir/internal/checkpoint/reader"
-	"github.com/weir-ml/weir/internal/runtime/program"
 )
 
 // Permanent marks err as an error that a retry would repeat, such as invalid data or an impossible shape.

@@ -17,12 +17,12 @@ import (
 	"sync"
 
 	"github.com/weir-ml/weir/dataloader/source"
+	"github.com/weir-ml/weir/inference/reader"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/checkpoint/reader"
-	"github.com/weir-ml/weir/internal/model/private"
-	"github.com/weir-ml/weir/internal/model/rowfile/rowdisk"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/private"
+	"github.com/weir-ml/weir/model/rowfile/rowdisk"
 	"github.com/weir-ml/weir/workflow"
 )
 

@@ -11,15 +11,15 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
+	"github.com/weir-ml/weir/inference/imported"
+	"github.com/weir-ml/weir/inference/scoring"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/model/private"
-	"github.com/weir-ml/weir/internal/runtime/imported"
-	"github.com/weir-ml/weir/internal/runtime/scoring"
 	"github.com/weir-ml/weir/internal/security/scope"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
+	"github.com/weir-ml/weir/model/private"
 )
 
 // fileSetting returns the value of a setting if it is a file or directory that a command step produced.

@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/inference/imported"
+	"github.com/weir-ml/weir/inference/scoring"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/runtime/imported"
-	"github.com/weir-ml/weir/internal/runtime/scoring"
 	"github.com/weir-ml/weir/model"
 )
 

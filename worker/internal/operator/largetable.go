@@ -8,12 +8,12 @@ import (
 	"iter"
 
 	"github.com/weir-ml/weir/checkpoint"
-	"github.com/weir-ml/weir/internal/checkpoint/reader"
+	"github.com/weir-ml/weir/inference/reader"
 	"github.com/weir-ml/weir/internal/kernel/raw"
-	"github.com/weir-ml/weir/internal/model/rowfile"
-	"github.com/weir-ml/weir/internal/model/rowfile/rowdisk"
-	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/rowfile"
+	"github.com/weir-ml/weir/model/rowfile/rowdisk"
+	"github.com/weir-ml/weir/model/sparse"
 	"github.com/weir-ml/weir/workflow"
 )
 

@@ -11,10 +11,10 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/model/private"
-	"github.com/weir-ml/weir/internal/model/rowfile/rowdisk"
-	"github.com/weir-ml/weir/internal/training/warmstart"
+	"github.com/weir-ml/weir/job/warmstart"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/private"
+	"github.com/weir-ml/weir/model/rowfile/rowdisk"
 	"github.com/weir-ml/weir/worker/internal/learned"
 )
 

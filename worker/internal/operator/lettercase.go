@@ -4,8 +4,8 @@ import (
 	"context"
 
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/inference/scoring"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/runtime/scoring"
 )
 
 // newCaseCheck returns a check that never fails in earlier editions.

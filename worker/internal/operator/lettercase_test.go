@@ -10,8 +10,8 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/sparse"
 	"github.com/weir-ml/weir/worker/internal/operator"
 	"github.com/weir-ml/weir/workflow"
 )

@@ -2,8 +2,8 @@ package operator
 
 import (
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/model/evaluation"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/evaluation"
 )
 
 // reportSeed keys the samples and shuffles of a report. It is not the run's seed, so that a model and its data alone

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/weir-ml/weir/checkpoint"
-	"github.com/weir-ml/weir/internal/checkpoint/reader"
+	"github.com/weir-ml/weir/inference/reader"
 	"github.com/weir-ml/weir/model"
 )
 

@@ -3,9 +3,9 @@ package operator
 import (
 	"fmt"
 
-	"github.com/weir-ml/weir/internal/model/evaluation"
-	"github.com/weir-ml/weir/internal/runtime/scoring"
+	"github.com/weir-ml/weir/inference/scoring"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/evaluation"
 )
 
 // choosePositive makes the positive class the second class of s.collected, which must be empty. The positive class is the

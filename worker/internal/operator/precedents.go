@@ -11,12 +11,12 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/training/warmstart"
+	"github.com/weir-ml/weir/job/warmstart"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/worker/internal/learned"
 )
 
-// A warm start neither undoes a rollback nor loses a day unasked (V19 and V20 in internal/state/DESIGN.md).
+// A warm start neither undoes a rollback nor loses a day unasked (V19 and V20 in state/DESIGN.md).
 
 // withChoice returns the rejected versions about whose records a user has decided in the given way, oldest first.
 func (c *warmStartCheck) withChoice(choice weirv1.DataChoice) []*weirv1.RejectedVersion {

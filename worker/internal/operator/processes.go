@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"sync"
 
-	"github.com/weir-ml/weir/internal/run/gpuerror"
-	"github.com/weir-ml/weir/internal/runtime/program"
+	"github.com/weir-ml/weir/inference/program"
+	"github.com/weir-ml/weir/internal/host/gpuerror"
 	"github.com/weir-ml/weir/model"
 )
 

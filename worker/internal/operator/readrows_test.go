@@ -5,8 +5,8 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/weir-ml/weir/internal/model/rowfile"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/rowfile"
 )
 
 // keysAsRows is a table whose rows end with their key. It lacks the multiples of 7.

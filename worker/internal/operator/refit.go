@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/inference/scoring"
 	"github.com/weir-ml/weir/internal/humanize"
-	"github.com/weir-ml/weir/internal/runtime/scoring"
 	"github.com/weir-ml/weir/model"
 )
 

@@ -207,7 +207,7 @@ func TestTransformKeepsTheFormatOfASet(t *testing.T) {
 
 func TestModelFileTreatsZeroAsMissingLikeItsVersion(t *testing.T) {
 	f := newImportFixture(t)
-	stored, err := cas.New(f.store).PutFile(t.Context(), "../../../internal/model/forest/xgboost/testdata/model.json")
+	stored, err := cas.New(f.store).PutFile(t.Context(), "../../../model/forest/xgboost/testdata/model.json")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,11 +9,11 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/weir-ml/weir/inference/reader"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/checkpoint/reader"
-	"github.com/weir-ml/weir/internal/model/rowfile"
-	"github.com/weir-ml/weir/internal/model/rowfile/rowdisk"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/rowfile"
+	"github.com/weir-ml/weir/model/rowfile/rowdisk"
 )
 
 // A table is stored whole if its changes exceed 1/wholeShare of its size. Each version stores all changes since the base, so

@@ -7,10 +7,10 @@ import (
 	"iter"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/model/evaluation"
-	"github.com/weir-ml/weir/internal/model/sparse"
-	"github.com/weir-ml/weir/internal/runtime/scoring"
+	"github.com/weir-ml/weir/inference/scoring"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/evaluation"
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 const (

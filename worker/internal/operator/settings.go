@@ -12,8 +12,8 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
+	"github.com/weir-ml/weir/inference/scoring"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/runtime/scoring"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/workflow"

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/data/datasize"
+	"github.com/weir-ml/weir/dataloader/datasize"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/workflow"
 )

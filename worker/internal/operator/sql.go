@@ -13,8 +13,8 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/dataloader/sqlquery"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/data/sqlquery"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/text/datetime"
 	"github.com/weir-ml/weir/model"

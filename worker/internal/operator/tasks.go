@@ -6,9 +6,9 @@ import (
 	"maps"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/model/evaluation"
-	"github.com/weir-ml/weir/internal/runtime/scoring"
+	"github.com/weir-ml/weir/inference/scoring"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/evaluation"
 )
 
 // openLabel is like openScorer, but selects one label of a model, which may have several. The empty name selects the first.

@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/weir-ml/weir/internal/model/evaluation"
-	"github.com/weir-ml/weir/internal/runtime/imported"
-	"github.com/weir-ml/weir/internal/runtime/scoring"
+	"github.com/weir-ml/weir/inference/imported"
+	"github.com/weir-ml/weir/inference/scoring"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/evaluation"
 	"github.com/weir-ml/weir/model/foreign"
 	"github.com/weir-ml/weir/workflow"
 )

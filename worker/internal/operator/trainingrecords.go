@@ -9,8 +9,8 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/model/private"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/private"
 	"github.com/weir-ml/weir/worker/internal/seen"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/humanize"
-	"github.com/weir-ml/weir/internal/training/warmstart"
+	"github.com/weir-ml/weir/job/warmstart"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/worker/internal/seen"
 )

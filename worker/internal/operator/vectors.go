@@ -12,12 +12,12 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/checkpoint/modelspec"
-	"github.com/weir-ml/weir/internal/model/rowfile"
-	"github.com/weir-ml/weir/internal/model/rowfile/rowdisk"
-	"github.com/weir-ml/weir/internal/model/sparse"
-	"github.com/weir-ml/weir/internal/training/embedtable"
+	"github.com/weir-ml/weir/job/embedtable"
+	"github.com/weir-ml/weir/job/modelspec"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/rowfile"
+	"github.com/weir-ml/weir/model/rowfile/rowdisk"
+	"github.com/weir-ml/weir/model/sparse"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/workflow"
 )

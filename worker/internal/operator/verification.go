@@ -5,10 +5,10 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/weir-ml/weir/inference/program"
+	"github.com/weir-ml/weir/inference/reader"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/checkpoint/reader"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/runtime/program"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/foreign"
 )

@@ -10,7 +10,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 const (

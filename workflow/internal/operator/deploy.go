@@ -8,8 +8,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/serve/route"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/serve/route"
 	"github.com/weir-ml/weir/serve/traffic"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )

@@ -8,8 +8,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/humanize"
-	"github.com/weir-ml/weir/internal/model/drift"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/drift"
 )
 
 // Drift adjusts drift detection for single columns of a deployment.

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/notify"
+	"github.com/weir-ml/weir/workflow/notify"
 )
 
 // maxSubscriptions limits the entries of a "notify" setting, and so the notifications of one event.

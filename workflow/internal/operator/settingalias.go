@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/internal/humanize"
-	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
+	"github.com/weir-ml/weir/workflow/wording"
 )
 
 // PreferredName returns the name that documentation and messages use for the setting.

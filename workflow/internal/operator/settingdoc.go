@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/run/wording"
+	"github.com/weir-ml/weir/workflow/wording"
 )
 
 // Field describes a setting for documentation.

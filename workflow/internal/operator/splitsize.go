@@ -5,7 +5,7 @@ import (
 	"math"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/data/datasize"
+	"github.com/weir-ml/weir/dataloader/datasize"
 	"github.com/weir-ml/weir/internal/edition"
 )
 

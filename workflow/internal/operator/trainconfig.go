@@ -5,10 +5,10 @@ import (
 	"fmt"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/training/settings"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/training"
 	"github.com/weir-ml/weir/training/optim"
+	"github.com/weir-ml/weir/training/settings"
 )
 
 // TrainConfig holds the settings of a training job, with references resolved and defaults filled in.

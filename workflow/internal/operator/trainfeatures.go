@@ -1,7 +1,7 @@
 package operator
 
 import (
-	"github.com/weir-ml/weir/internal/training/settings"
+	"github.com/weir-ml/weir/training/settings"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 

@@ -7,8 +7,8 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/dataloader"
-	"github.com/weir-ml/weir/internal/training/settings"
 	"github.com/weir-ml/weir/training/optim"
+	"github.com/weir-ml/weir/training/settings"
 )
 
 // Fork holds everything that distinguishes a forked training job from one that had its settings from the start. The job's

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/model/boost"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/boost"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 

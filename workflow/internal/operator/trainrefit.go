@@ -6,8 +6,8 @@ import (
 	"math"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/model/boost"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/boost"
 )
 
 var refitSetting = Setting{

@@ -3,8 +3,8 @@ package operator
 import (
 	"maps"
 
-	"github.com/weir-ml/weir/internal/model/boost"
-	"github.com/weir-ml/weir/internal/training/settings"
+	"github.com/weir-ml/weir/model/boost"
+	"github.com/weir-ml/weir/training/settings"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
 

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"strconv"
 
-	"github.com/weir-ml/weir/internal/run/loops"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
+	"github.com/weir-ml/weir/workflow/loops"
 )
 
 // rangeOf returns the first value and the length of an integer range such as 1..10. The length is 0 for anything else.

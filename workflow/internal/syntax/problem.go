@@ -8,8 +8,8 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/run/wording"
 	"github.com/weir-ml/weir/internal/text/textfile"
+	"github.com/weir-ml/weir/workflow/wording"
 )
 
 // maxProblems bounds the length of a report. Further problems are only counted.

@@ -9,10 +9,10 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/schedule"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/gangplan"
-	"github.com/weir-ml/weir/internal/state/taskid"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/gangplan"
+	"github.com/weir-ml/weir/state/schedule"
+	"github.com/weir-ml/weir/state/taskid"
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 

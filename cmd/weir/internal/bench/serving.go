@@ -19,9 +19,9 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/serve/discovery"
-	"github.com/weir-ml/weir/internal/serve/route"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/serve/discovery"
+	"github.com/weir-ml/weir/serve/route"
 )
 
 const (

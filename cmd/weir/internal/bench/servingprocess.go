@@ -13,11 +13,11 @@ import (
 	"runtime"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
+	"github.com/weir-ml/weir/inference/protocol"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/serve"
 	"github.com/weir-ml/weir/serve/front"
 	"github.com/weir-ml/weir/serve/gateway"
-	"github.com/weir-ml/weir/serve/protocol"
 )
 
 func openDirStore(ctx context.Context, dir string) (blob.Store, error) {

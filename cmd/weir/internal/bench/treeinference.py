@@ -70,7 +70,7 @@ def compare(name: str, path: Path, benchmark: Path) -> None:
 def main() -> None:
     with tempfile.TemporaryDirectory() as directory:
         benchmark = Path(directory, "benchmark")
-        subprocess.run(["go", "test", "-c", "-o", benchmark, "./internal/model/forest/lightgbm"], check=True)
+        subprocess.run(["go", "test", "-c", "-o", benchmark, "./model/forest/lightgbm"], check=True)
         print(f"{'LightGBM / Weir, µs/row':24}{'single rows':>24}{'batches':>24}{'batch / single':>18}")
         for name in MODELS:
             compare(name, Path(directory, "model.txt"), benchmark)

@@ -28,7 +28,7 @@ import (
 	"github.com/weir-ml/weir/internal/host/checksum"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/security/enroll"
-	"github.com/weir-ml/weir/internal/state"
+	"github.com/weir-ml/weir/state"
 )
 
 // Files in the data directory of a coordinator that created a cluster or joined one with a token.

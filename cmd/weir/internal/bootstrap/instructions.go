@@ -17,8 +17,8 @@ import (
 	"github.com/weir-ml/weir/internal/host/atomicfile"
 	"github.com/weir-ml/weir/internal/security/login"
 	"github.com/weir-ml/weir/internal/security/rbac"
-	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/state/access"
 	"golang.org/x/term"
 )
 

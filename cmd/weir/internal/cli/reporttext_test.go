@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/reporttext"
-	"github.com/weir-ml/weir/internal/model/evaluation"
+	"github.com/weir-ml/weir/model/evaluation"
 )
 
 // reportOf evaluates a classifier that predicts each of three records' classes with the same probability.

@@ -9,10 +9,10 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/kernel"
-	"github.com/weir-ml/weir/internal/model/sparse"
-	"github.com/weir-ml/weir/internal/training/single"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/sparse"
 	"github.com/weir-ml/weir/training/optim"
+	"github.com/weir-ml/weir/training/single"
 	"github.com/weir-ml/weir/workflow/proposal"
 )
 

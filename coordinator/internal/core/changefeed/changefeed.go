@@ -12,8 +12,8 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/state"
 )
 
 const (

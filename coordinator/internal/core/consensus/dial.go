@@ -11,7 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/weir-ml/weir/internal/state"
+	"github.com/weir-ml/weir/state"
 )
 
 // seedDelay is how long after its last contact with a leader a node starts to try Config.RaftSeeds. Trying them during a

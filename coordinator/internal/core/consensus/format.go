@@ -11,8 +11,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/state"
 )
 
 // Package state defines the log formats. This file raises the format on the leader, and keeps older releases from using the

@@ -10,8 +10,8 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/core/logarchive"
 	"github.com/weir-ml/weir/internal/security/pki"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/access"
 )
 
 // archiveSource implements logarchive.Source.

@@ -14,8 +14,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/internal/control"
-	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/state"
 )
 
 // A restored cluster has the certificates and member ids of its original. Join requests and Raft connections therefore

@@ -1,6 +1,6 @@
 package fsm
 
-import "github.com/weir-ml/weir/internal/state/snapshot"
+import "github.com/weir-ml/weir/state/snapshot"
 
 // FrozenState is the state at the index of a HashState entry.
 type FrozenState struct {

@@ -11,9 +11,9 @@ import (
 	"github.com/hashicorp/raft"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/changefeed"
-	"github.com/weir-ml/weir/coordinator/schedule"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/schedule"
+	"github.com/weir-ml/weir/state/stateview"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 )

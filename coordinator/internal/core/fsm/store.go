@@ -1,4 +1,4 @@
-// Package fsm adapts the pure state machine (internal/state) to Raft, and shares it between goroutines.
+// Package fsm adapts the pure state machine (state) to Raft, and shares it between goroutines.
 //
 // Raft applies entries to a Store and takes snapshots of it. Everything else reads it with Store.View, or with
 // Store.Watch to wait until a Topic changes. A Store shows all teams; API handlers read through leader.Term instead.
@@ -15,11 +15,11 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/changefeed"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/rules"
-	"github.com/weir-ml/weir/internal/state/snapshot"
-	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/rules"
+	"github.com/weir-ml/weir/state/snapshot"
+	"github.com/weir-ml/weir/state/stateview"
 	"google.golang.org/protobuf/proto"
 )
 

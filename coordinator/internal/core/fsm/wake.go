@@ -1,6 +1,6 @@
 package fsm
 
-import "github.com/weir-ml/weir/internal/state"
+import "github.com/weir-ml/weir/state"
 
 // NoteClockJump wakes the watchers of every topic, although the state has not changed. Timers run on the monotonic clock, so
 // a loop that waits for a wall time must set its timer again. The gateways may also lack tokens that appeared expired.

@@ -5,7 +5,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/security/rbac"
-	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/state/access"
 )
 
 // A coordinator that starts with only the current secret, as after a restore or with --peers, could not present a certificate

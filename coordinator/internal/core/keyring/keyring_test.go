@@ -9,7 +9,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/security/vault"
-	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/state/access"
 )
 
 func TestRotationSurvivesRestart(t *testing.T) {

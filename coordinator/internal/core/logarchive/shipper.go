@@ -13,9 +13,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/internal/wait/timescale"
+	"github.com/weir-ml/weir/state"
 )
 
 const (

@@ -10,9 +10,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/schedule"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/taskid"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/schedule"
+	"github.com/weir-ml/weir/state/taskid"
 	"google.golang.org/grpc/status"
 )
 

@@ -14,8 +14,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/changefeed"
-	"github.com/weir-ml/weir/internal/state/stateview"
-	"github.com/weir-ml/weir/internal/state/taskid"
+	"github.com/weir-ml/weir/state/stateview"
+	"github.com/weir-ml/weir/state/taskid"
 	"google.golang.org/protobuf/proto"
 )
 

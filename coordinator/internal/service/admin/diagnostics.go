@@ -16,7 +16,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/storecheck"
 	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/security/enroll"
-	"github.com/weir-ml/weir/internal/state"
+	"github.com/weir-ml/weir/state"
 )
 
 const (

@@ -6,9 +6,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/ownership"
-	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/security/enroll"
-	"github.com/weir-ml/weir/internal/state"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/schedule"
 )
 
 // maxNamedDeployments limits the deployments that a finding lists.

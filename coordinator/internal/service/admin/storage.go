@@ -14,8 +14,8 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/gc"
 	"github.com/weir-ml/weir/coordinator/internal/storecheck"
 	"github.com/weir-ml/weir/internal/security/pki"
-	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/state"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )

@@ -9,10 +9,10 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
-	"github.com/weir-ml/weir/internal/serve/sample"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/stateview"
-	"github.com/weir-ml/weir/serve/protocol"
+	"github.com/weir-ml/weir/inference/protocol"
+	"github.com/weir-ml/weir/serve/sample"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/stateview"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )

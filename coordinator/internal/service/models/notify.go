@@ -8,9 +8,9 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/internal/driftsummary"
 	"github.com/weir-ml/weir/coordinator/internal/notifier"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/stateview"
 	"github.com/weir-ml/weir/workflow"
 	"golang.org/x/sync/errgroup"
 )

@@ -19,8 +19,8 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/keyring"
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/coordinator/internal/routing"
-	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/internal/test/memnet"
+	"github.com/weir-ml/weir/state"
 )
 
 // A client that gets Unavailable tries other coordinators, unless the error names this one as the leader.

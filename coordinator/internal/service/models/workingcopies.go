@@ -9,8 +9,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/state"
 	"github.com/weir-ml/weir/model/foreign"
+	"github.com/weir-ml/weir/state"
 	"github.com/weir-ml/weir/workflow"
 )
 

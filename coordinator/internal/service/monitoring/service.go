@@ -22,7 +22,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/rollout"
 	"github.com/weir-ml/weir/coordinator/internal/utilization"
 	"github.com/weir-ml/weir/internal/series/usage"
-	"github.com/weir-ml/weir/internal/state"
+	"github.com/weir-ml/weir/state"
 )
 
 // Handler implements this package's methods of weirv1.ControlServer.

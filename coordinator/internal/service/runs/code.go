@@ -7,8 +7,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/run/code"
 	"github.com/weir-ml/weir/workflow"
+	"github.com/weir-ml/weir/workflow/code"
 )
 
 // codeTimeout bounds how long reading the code of runs can delay their comparison.

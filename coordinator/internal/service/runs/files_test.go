@@ -21,7 +21,7 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/coordinator/internal/core/leader"
 	"github.com/weir-ml/weir/internal/blob"
-	"github.com/weir-ml/weir/internal/serve/route"
+	"github.com/weir-ml/weir/serve/route"
 )
 
 func TestFilesAreFoundByTheirOutputs(t *testing.T) {

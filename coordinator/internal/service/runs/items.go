@@ -16,9 +16,9 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
 	"github.com/weir-ml/weir/coordinator/internal/looppages"
 	"github.com/weir-ml/weir/coordinator/internal/ownership"
-	"github.com/weir-ml/weir/internal/run/loops"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/workflow"
+	"github.com/weir-ml/weir/workflow/loops"
 )
 
 // ListLoopItems returns a page of the items of a loop.

@@ -7,8 +7,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/run/journal"
-	"github.com/weir-ml/weir/internal/run/runview"
+	"github.com/weir-ml/weir/job/journal"
+	"github.com/weir-ml/weir/state/runview"
 )
 
 // compareJournals finds where the reproducible commands of two runs part. steps has the name of one in each run.

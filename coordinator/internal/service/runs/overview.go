@@ -12,9 +12,9 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
 	"github.com/weir-ml/weir/coordinator/internal/memo"
-	"github.com/weir-ml/weir/coordinator/runs"
-	"github.com/weir-ml/weir/coordinator/runs/filter"
-	"github.com/weir-ml/weir/coordinator/runs/summary"
+	"github.com/weir-ml/weir/state/runs"
+	"github.com/weir-ml/weir/state/runs/filter"
+	"github.com/weir-ml/weir/state/runs/summary"
 	"github.com/weir-ml/weir/workflow"
 )
 

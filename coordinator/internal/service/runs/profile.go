@@ -6,8 +6,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/humanize"
-	"github.com/weir-ml/weir/internal/state/stateview"
-	"github.com/weir-ml/weir/training/ledger"
+	"github.com/weir-ml/weir/job/ledger"
+	"github.com/weir-ml/weir/state/stateview"
 	"github.com/weir-ml/weir/training/profile"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/grpc/codes"

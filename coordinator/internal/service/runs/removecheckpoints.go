@@ -8,9 +8,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
-	"github.com/weir-ml/weir/coordinator/runs"
-	"github.com/weir-ml/weir/internal/run/runview"
-	"github.com/weir-ml/weir/internal/state"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/runs"
+	"github.com/weir-ml/weir/state/runview"
 )
 
 // RemoveCheckpoints deletes the checkpoints of a finished run and its child runs, under the same conditions as RemoveRun.

@@ -12,11 +12,11 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/ownership"
-	"github.com/weir-ml/weir/coordinator/runs/summary"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/state/runs/summary"
 	"github.com/weir-ml/weir/workflow"
 )
 

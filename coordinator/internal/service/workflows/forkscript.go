@@ -6,12 +6,12 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/run/exact"
-	"github.com/weir-ml/weir/internal/run/journal"
-	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/series"
-	"github.com/weir-ml/weir/internal/state/access"
-	"github.com/weir-ml/weir/internal/training/fork"
+	"github.com/weir-ml/weir/job/exact"
+	"github.com/weir-ml/weir/job/fork"
+	"github.com/weir-ml/weir/job/journal"
+	"github.com/weir-ml/weir/state/access"
+	"github.com/weir-ml/weir/state/runview"
 )
 
 var errNoJournal = errors.New("its result is from a run that was removed, together with its journal; run the step again without the cache")

@@ -13,9 +13,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/lookup"
-	"github.com/weir-ml/weir/coordinator/runs"
-	"github.com/weir-ml/weir/internal/state/intervals"
 	"github.com/weir-ml/weir/internal/text/datetime/timetable"
+	"github.com/weir-ml/weir/state/intervals"
+	"github.com/weir-ml/weir/state/runs"
 )
 
 const defaultIntervals, maxIntervals = 30, 1000

@@ -9,9 +9,9 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/labeling"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/rules"
-	"github.com/weir-ml/weir/internal/state/stateview"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/rules"
+	"github.com/weir-ml/weir/state/stateview"
 	"github.com/weir-ml/weir/workflow"
 )
 

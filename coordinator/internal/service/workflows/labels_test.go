@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/schedule"
+	"github.com/weir-ml/weir/state/schedule"
 )
 
 func TestServerPlacementThatNoNodeAllowsIsReported(t *testing.T) {

@@ -6,10 +6,10 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/intervals"
-	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/text/datetime/timetable"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/intervals"
+	"github.com/weir-ml/weir/state/stateview"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"

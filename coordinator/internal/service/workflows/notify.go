@@ -6,7 +6,7 @@ import (
 
 	"github.com/weir-ml/weir/coordinator/internal/auth"
 	"github.com/weir-ml/weir/internal/security/rbac"
-	"github.com/weir-ml/weir/internal/state"
+	"github.com/weir-ml/weir/state"
 )
 
 // destinationChecker returns the function for workflow.Options.Destinations. It returns nil for a scheduled run: removing

@@ -2,7 +2,7 @@ package workflows
 
 import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/run/code"
+	"github.com/weir-ml/weir/workflow/code"
 )
 
 // storableCode returns the code of a request with as much of its origins as the state can hold.

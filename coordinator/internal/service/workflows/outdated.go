@@ -11,11 +11,11 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/runs"
 	"github.com/weir-ml/weir/internal/humanize"
-	"github.com/weir-ml/weir/internal/state/access"
-	"github.com/weir-ml/weir/internal/state/intervals"
 	"github.com/weir-ml/weir/internal/text/datetime/timetable"
+	"github.com/weir-ml/weir/state/access"
+	"github.com/weir-ml/weir/state/intervals"
+	"github.com/weir-ml/weir/state/runs"
 )
 
 // These constants limit how long a request waits for the comparison of changed datasets. The loop that advances all

@@ -15,11 +15,11 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/ownership"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/blob/cas"
-	"github.com/weir-ml/weir/internal/run/runview"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/access"
-	"github.com/weir-ml/weir/internal/state/chain"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/access"
+	"github.com/weir-ml/weir/state/chain"
+	"github.com/weir-ml/weir/state/runview"
 	"github.com/weir-ml/weir/workflow"
 )
 

@@ -12,9 +12,9 @@ import (
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/host/shell"
 	"github.com/weir-ml/weir/internal/humanize"
-	"github.com/weir-ml/weir/internal/run/runview"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/training/fork"
+	"github.com/weir-ml/weir/job/fork"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/runview"
 	"github.com/weir-ml/weir/workflow"
 )
 

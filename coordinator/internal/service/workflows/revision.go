@@ -9,9 +9,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/humanize"
-	"github.com/weir-ml/weir/internal/run/journal"
-	"github.com/weir-ml/weir/internal/run/runview"
-	"github.com/weir-ml/weir/internal/training/fork"
+	"github.com/weir-ml/weir/job/fork"
+	"github.com/weir-ml/weir/job/journal"
+	"github.com/weir-ml/weir/state/runview"
 	"github.com/weir-ml/weir/workflow"
 	"google.golang.org/protobuf/proto"
 )

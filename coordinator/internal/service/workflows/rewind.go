@@ -6,9 +6,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/core/clock"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/intervals"
 	"github.com/weir-ml/weir/internal/text/datetime/timetable"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/intervals"
 )
 
 // rewindInterval is how often the leader tries to rewind a schedule that is ahead of the clock.

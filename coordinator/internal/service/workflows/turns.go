@@ -12,12 +12,12 @@ import (
 	"github.com/weir-ml/weir/coordinator/internal/core/consensus"
 	"github.com/weir-ml/weir/coordinator/internal/core/fsm"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/state"
-	"github.com/weir-ml/weir/internal/state/access"
-	"github.com/weir-ml/weir/internal/state/rules"
-	"github.com/weir-ml/weir/internal/state/runnames"
-	"github.com/weir-ml/weir/internal/state/stateview"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/state"
+	"github.com/weir-ml/weir/state/access"
+	"github.com/weir-ml/weir/state/rules"
+	"github.com/weir-ml/weir/state/runnames"
+	"github.com/weir-ml/weir/state/stateview"
 	"github.com/weir-ml/weir/workflow"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/weir-ml/weir/dataloader/internal/datatype"
 	"github.com/weir-ml/weir/dataloader/internal/jsonvalue"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
-	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 // maxValueBytes limits the JSON form of one value. A few bytes of a file can describe a list of billions of nulls.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
 	"github.com/weir-ml/weir/internal/edition"
-	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 // columnReader decodes the values of one column to 64-bit words: the bits of a feature, a class index, or the values of

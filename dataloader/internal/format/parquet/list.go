@@ -13,8 +13,8 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
-	"github.com/weir-ml/weir/internal/model/sparse"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 // This file decodes lists of scalars for training, block by block. shape.go explains their levels. A list may continue on

@@ -18,7 +18,7 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
-	"github.com/weir-ml/weir/internal/model/sparse"
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 // Reader reads a Parquet file one row group at a time. It implements tabular.Reader. Messages number rows and row

@@ -1,6 +1,6 @@
 """List the weights and files of a rank's share in JSON, so that they can be downloaded without reading a pickle.
 
-internal/checkpoint/command/download describes the format, and reads it.
+checkpoint/command/download describes the format, and reads it.
 """
 
 from __future__ import annotations

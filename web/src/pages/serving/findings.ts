@@ -45,7 +45,7 @@ export function driftLabel({ drift = '', versions }: Records): string {
   return inputs === 0 ? 'Predictions' : `${inputs}${inputs >= maxListed ? '+' : ''} ${inputs === 1 ? 'input' : 'inputs'}`
 }
 
-// These mirror serve/drift.go and internal/model/drift.
+// These mirror serve/drift.go and model/drift.
 const maxListed = 10
 const minRecords = 200
 const largePSI = 0.25

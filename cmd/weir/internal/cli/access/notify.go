@@ -17,8 +17,8 @@ import (
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/humanize"
-	"github.com/weir-ml/weir/internal/notify"
 	"github.com/weir-ml/weir/internal/security/login"
+	"github.com/weir-ml/weir/workflow/notify"
 )
 
 // NewNotifyCommand returns the command 'weir notify'.

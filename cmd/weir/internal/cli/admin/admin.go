@@ -19,7 +19,7 @@ import (
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/security/login"
-	"github.com/weir-ml/weir/internal/state/access"
+	"github.com/weir-ml/weir/state/access"
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 

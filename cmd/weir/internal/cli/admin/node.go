@@ -16,13 +16,13 @@ import (
 	"github.com/weir-ml/weir/cmd/weir/internal/bootstrap"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
-	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/health"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/security/login"
-	"github.com/weir-ml/weir/internal/state/access"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/state/access"
+	"github.com/weir-ml/weir/state/schedule"
 	"google.golang.org/protobuf/types/known/durationpb"
 )
 

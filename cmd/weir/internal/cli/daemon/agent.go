@@ -22,7 +22,6 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/cmd/weir/internal/bootstrap"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
-	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/host/portrange"
@@ -30,6 +29,7 @@ import (
 	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/security/enroll"
 	"github.com/weir-ml/weir/internal/telemetry"
+	"github.com/weir-ml/weir/state/schedule"
 )
 
 // numServePorts is the number of ports that a node reserves for its gateway and serving processes.

@@ -10,10 +10,10 @@ import (
 
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/internal/host/exitcode"
-	"github.com/weir-ml/weir/internal/serve/discovery"
-	"github.com/weir-ml/weir/internal/serve/tracing"
 	"github.com/weir-ml/weir/internal/telemetry"
+	"github.com/weir-ml/weir/serve/discovery"
 	"github.com/weir-ml/weir/serve/gateway"
+	"github.com/weir-ml/weir/serve/tracing"
 )
 
 // NewGatewayCommand returns the command 'weir gateway'.

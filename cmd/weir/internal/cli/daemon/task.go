@@ -32,12 +32,12 @@ import (
 	"github.com/weir-ml/weir/internal/kernel/cores"
 	"github.com/weir-ml/weir/internal/security/pki"
 	"github.com/weir-ml/weir/internal/security/scope"
-	"github.com/weir-ml/weir/internal/serve/tracing"
 	"github.com/weir-ml/weir/internal/telemetry/timing/stopwatch"
 	"github.com/weir-ml/weir/internal/transport"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/paramserver"
 	"github.com/weir-ml/weir/serve"
+	"github.com/weir-ml/weir/serve/tracing"
 	"github.com/weir-ml/weir/worker"
 )
 

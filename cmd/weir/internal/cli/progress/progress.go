@@ -12,7 +12,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/humanize"
-	"github.com/weir-ml/weir/internal/run/explain"
+	"github.com/weir-ml/weir/state/explain"
 	"github.com/weir-ml/weir/workflow"
 )
 

@@ -10,9 +10,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
-	"github.com/weir-ml/weir/coordinator/schedule"
-	"github.com/weir-ml/weir/coordinator/schedule/trace"
 	"github.com/weir-ml/weir/internal/humanize"
+	"github.com/weir-ml/weir/state/schedule"
+	"github.com/weir-ml/weir/state/schedule/trace"
 )
 
 // comparison is what 'weir queue simulate' prints.

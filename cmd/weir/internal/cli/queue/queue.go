@@ -1,7 +1,7 @@
 // Package queue implements 'weir queue': it explains why steps wait, reads and writes the queue settings, and compares
 // settings by replaying a trace of jobs.
 //
-// Start with NewCommand. The scheduler and the simulator are in package coordinator/schedule and below it.
+// Start with NewCommand. The scheduler and the simulator are in package state/schedule and below it.
 package queue
 
 import (
@@ -18,10 +18,10 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
-	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/security/login"
+	"github.com/weir-ml/weir/state/schedule"
 	"github.com/weir-ml/weir/workflow"
 )
 

@@ -20,8 +20,8 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
-	"github.com/weir-ml/weir/coordinator/schedule"
 	"github.com/weir-ml/weir/internal/text/textfile"
+	"github.com/weir-ml/weir/state/schedule"
 	"github.com/weir-ml/weir/workflow"
 )
 

@@ -21,11 +21,11 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
-	"github.com/weir-ml/weir/coordinator/runs/filter"
-	"github.com/weir-ml/weir/coordinator/schedule"
-	"github.com/weir-ml/weir/coordinator/schedule/trace"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/security/login"
+	"github.com/weir-ml/weir/state/runs/filter"
+	"github.com/weir-ml/weir/state/schedule"
+	"github.com/weir-ml/weir/state/schedule/trace"
 )
 
 const (

@@ -5,8 +5,8 @@ import (
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
-	"github.com/weir-ml/weir/internal/runtime/imported"
-	"github.com/weir-ml/weir/internal/runtime/scoring"
+	"github.com/weir-ml/weir/inference/imported"
+	"github.com/weir-ml/weir/inference/scoring"
 )
 
 // useReference is scoring.UseReference for a table on this machine: a file, a directory or a glob.

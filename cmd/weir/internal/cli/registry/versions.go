@@ -19,7 +19,7 @@ import (
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/humanize"
-	"github.com/weir-ml/weir/internal/state/chain"
+	"github.com/weir-ml/weir/state/chain"
 	"github.com/weir-ml/weir/workflow"
 )
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/model/evaluation"
+	"github.com/weir-ml/weir/model/evaluation"
 )
 
 // isComparable reports whether a metric measures the same thing in two reports.

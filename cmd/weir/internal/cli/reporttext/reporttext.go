@@ -11,7 +11,7 @@ import (
 
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
 	"github.com/weir-ml/weir/internal/humanize"
-	"github.com/weir-ml/weir/internal/model/evaluation"
+	"github.com/weir-ml/weir/model/evaluation"
 )
 
 // Limits that keep a report readable. The JSON has everything.

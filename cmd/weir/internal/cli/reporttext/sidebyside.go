@@ -5,7 +5,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/model/evaluation"
+	"github.com/weir-ml/weir/model/evaluation"
 )
 
 // SideBySide formats two reports in shared tables. It names the better model only for metrics that are comparable.

@@ -13,13 +13,13 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
-	"github.com/weir-ml/weir/coordinator/runs/filter"
-	"github.com/weir-ml/weir/coordinator/runs/summary"
 	"github.com/weir-ml/weir/internal/host/software"
 	"github.com/weir-ml/weir/internal/humanize"
-	"github.com/weir-ml/weir/internal/run/wording"
-	"github.com/weir-ml/weir/internal/state/taskid"
+	"github.com/weir-ml/weir/state/runs/filter"
+	"github.com/weir-ml/weir/state/runs/summary"
+	"github.com/weir-ml/weir/state/taskid"
 	"github.com/weir-ml/weir/workflow"
+	"github.com/weir-ml/weir/workflow/wording"
 )
 
 // maxShownFiles is the maximum number of logged files that 'weir run show' lists.

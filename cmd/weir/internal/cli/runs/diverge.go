@@ -14,8 +14,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
 	"github.com/weir-ml/weir/internal/host/exitcode"
-	"github.com/weir-ml/weir/internal/run/inspection"
-	"github.com/weir-ml/weir/internal/run/runview"
+	"github.com/weir-ml/weir/state/runview"
+	"github.com/weir-ml/weir/training/inspection"
 	"github.com/weir-ml/weir/workflow"
 )
 

@@ -6,7 +6,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/run/explain"
+	"github.com/weir-ml/weir/state/explain"
 )
 
 // withoutError returns the run as it should be displayed before PrintExplanation is called. The failed step's reason and

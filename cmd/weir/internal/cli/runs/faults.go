@@ -14,12 +14,12 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/fault"
-	"github.com/weir-ml/weir/internal/run/loops"
-	"github.com/weir-ml/weir/internal/run/runview"
-	"github.com/weir-ml/weir/internal/state/proc"
-	"github.com/weir-ml/weir/internal/state/rules"
-	"github.com/weir-ml/weir/internal/state/taskid"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/state/proc"
+	"github.com/weir-ml/weir/state/rules"
+	"github.com/weir-ml/weir/state/runview"
+	"github.com/weir-ml/weir/state/taskid"
+	"github.com/weir-ml/weir/workflow/loops"
 )
 
 // A run may end before the agent has reported the exit of a killed process.

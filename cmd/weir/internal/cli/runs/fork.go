@@ -15,9 +15,9 @@ import (
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/transfer"
 	"github.com/weir-ml/weir/internal/host/exitcode"
-	"github.com/weir-ml/weir/internal/run/explain"
-	"github.com/weir-ml/weir/internal/run/runview"
-	"github.com/weir-ml/weir/internal/training/fork"
+	"github.com/weir-ml/weir/job/fork"
+	"github.com/weir-ml/weir/state/explain"
+	"github.com/weir-ml/weir/state/runview"
 )
 
 func newRunForkCommand() *cobra.Command {

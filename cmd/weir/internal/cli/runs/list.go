@@ -14,12 +14,12 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
-	"github.com/weir-ml/weir/coordinator/runs/filter"
-	"github.com/weir-ml/weir/coordinator/runs/summary"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/security/login"
 	"github.com/weir-ml/weir/internal/text/apijson"
+	"github.com/weir-ml/weir/state/runs/filter"
+	"github.com/weir-ml/weir/state/runs/summary"
 )
 
 func newRunListCommand() *cobra.Command {

@@ -6,7 +6,7 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
-	"github.com/weir-ml/weir/coordinator/runs/filter"
+	"github.com/weir-ml/weir/state/runs/filter"
 )
 
 // Strings must not become spreadsheet formulas, and negative numbers must not be escaped.

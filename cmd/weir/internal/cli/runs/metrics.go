@@ -25,12 +25,12 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
-	"github.com/weir-ml/weir/coordinator/runs/summary"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/security/login"
 	"github.com/weir-ml/weir/internal/series"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/state/runs/summary"
 )
 
 // metricsPollInterval is the interval between polls for new metric values.

@@ -13,9 +13,9 @@ import (
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
 	"github.com/weir-ml/weir/internal/host/exitcode"
-	"github.com/weir-ml/weir/internal/run/explain"
-	"github.com/weir-ml/weir/internal/run/inspection"
-	"github.com/weir-ml/weir/internal/run/runview"
+	"github.com/weir-ml/weir/state/explain"
+	"github.com/weir-ml/weir/state/runview"
+	"github.com/weir-ml/weir/training/inspection"
 )
 
 // listedRows is how many rows of a ranking are printed by default.

@@ -18,10 +18,10 @@ import (
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/reporttext"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/transfer"
-	"github.com/weir-ml/weir/coordinator/runs/summary"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/host/exitcode"
-	"github.com/weir-ml/weir/internal/model/evaluation"
+	"github.com/weir-ml/weir/model/evaluation"
+	"github.com/weir-ml/weir/state/runs/summary"
 	"github.com/weir-ml/weir/workflow"
 )
 

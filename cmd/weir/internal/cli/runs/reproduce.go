@@ -20,9 +20,9 @@ import (
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/humanize"
-	"github.com/weir-ml/weir/internal/run/loops"
-	"github.com/weir-ml/weir/internal/run/runview"
+	"github.com/weir-ml/weir/state/runview"
 	"github.com/weir-ml/weir/workflow"
+	"github.com/weir-ml/weir/workflow/loops"
 )
 
 func newRunReproduceCommand() *cobra.Command {

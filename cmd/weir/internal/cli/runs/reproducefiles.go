@@ -14,7 +14,7 @@ import (
 	"github.com/weir-ml/weir/cmd/weir/internal/filediff"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/humanize"
-	"github.com/weir-ml/weir/internal/run/runview"
+	"github.com/weir-ml/weir/state/runview"
 	"github.com/weir-ml/weir/workflow"
 )
 

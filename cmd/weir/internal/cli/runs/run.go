@@ -27,8 +27,8 @@ import (
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/transfer"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/humanize"
-	"github.com/weir-ml/weir/internal/run/explain"
 	"github.com/weir-ml/weir/internal/security/login"
+	"github.com/weir-ml/weir/state/explain"
 	"github.com/weir-ml/weir/workflow"
 )
 

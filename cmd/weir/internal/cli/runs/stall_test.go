@@ -6,7 +6,7 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/run/explain"
+	"github.com/weir-ml/weir/state/explain"
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 

@@ -11,7 +11,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
-	"github.com/weir-ml/weir/internal/data/stream"
+	"github.com/weir-ml/weir/dataloader/stream"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 )
 

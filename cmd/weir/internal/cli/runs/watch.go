@@ -17,14 +17,14 @@ import (
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/cmdline"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/progress"
-	"github.com/weir-ml/weir/coordinator/runs/summary"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/humanize"
-	"github.com/weir-ml/weir/internal/run/explain"
-	"github.com/weir-ml/weir/internal/run/loops"
-	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/security/login"
+	"github.com/weir-ml/weir/state/explain"
+	"github.com/weir-ml/weir/state/runs/summary"
+	"github.com/weir-ml/weir/state/runview"
 	"github.com/weir-ml/weir/workflow"
+	"github.com/weir-ml/weir/workflow/loops"
 	"google.golang.org/protobuf/proto"
 )
 

@@ -13,9 +13,9 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/progress"
-	"github.com/weir-ml/weir/internal/run/explain"
-	"github.com/weir-ml/weir/internal/run/loops"
+	"github.com/weir-ml/weir/state/explain"
 	"github.com/weir-ml/weir/workflow"
+	"github.com/weir-ml/weir/workflow/loops"
 )
 
 const (

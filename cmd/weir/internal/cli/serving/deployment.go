@@ -22,9 +22,9 @@ import (
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/transfer"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/humanize"
-	"github.com/weir-ml/weir/internal/notify"
 	"github.com/weir-ml/weir/internal/security/login"
 	"github.com/weir-ml/weir/workflow"
+	"github.com/weir-ml/weir/workflow/notify"
 )
 
 // NewDeploymentCommand returns the command 'weir deployment'.

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
-	"github.com/weir-ml/weir/internal/serve/sample"
+	"github.com/weir-ml/weir/serve/sample"
 )
 
 // maxShownContributions limits the columns per record in text output.

@@ -15,7 +15,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
-	"github.com/weir-ml/weir/internal/serve/sample"
+	"github.com/weir-ml/weir/serve/sample"
 )
 
 // Predictions holds a model's predictions for a sequence of records.

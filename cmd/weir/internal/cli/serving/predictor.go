@@ -19,10 +19,10 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/host/exitcode"
-	"github.com/weir-ml/weir/internal/serve/sample"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/internal/wait/backoff"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/serve/sample"
 )
 
 // predictor is an Open Inference Protocol v2 client for one model. It reads the model's inputs from its metadata

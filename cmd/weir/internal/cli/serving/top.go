@@ -13,7 +13,7 @@ import (
 
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
 	"github.com/weir-ml/weir/internal/host/exitcode"
-	"github.com/weir-ml/weir/internal/serve/sample"
+	"github.com/weir-ml/weir/serve/sample"
 )
 
 // topOptions are the request parameters that ask for the best items.

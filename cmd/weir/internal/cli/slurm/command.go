@@ -1,7 +1,7 @@
 // Package slurm implements the Slurm-compatible commands, such as sbatch, srun and squeue.
 //
 // Their option parsing, error messages and exit codes match Slurm's, so they bypass cobra's flag parsing and Weir's
-// exit codes. Start with Execute. Option syntax and output formats are in package internal/slurm and below it.
+// exit codes. Start with Execute. Option syntax and output formats are in package slurm and below it.
 package slurm
 
 import (
@@ -22,7 +22,7 @@ import (
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/security/login"
-	"github.com/weir-ml/weir/internal/slurm"
+	"github.com/weir-ml/weir/slurm"
 )
 
 // commands returns all Slurm commands. Each is invoked as 'weir squeue', or as 'squeue' through a symbolic link.

@@ -22,10 +22,10 @@ import (
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/security/login"
 	"github.com/weir-ml/weir/internal/security/pki"
-	"github.com/weir-ml/weir/internal/slurm"
-	"github.com/weir-ml/weir/internal/slurm/batch"
-	"github.com/weir-ml/weir/internal/slurm/launch"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/slurm"
+	"github.com/weir-ml/weir/slurm/batch"
+	"github.com/weir-ml/weir/slurm/launch"
 )
 
 // This file holds the code that sbatch, srun and salloc share.

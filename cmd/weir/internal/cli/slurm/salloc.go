@@ -23,9 +23,9 @@ import (
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/security/login"
-	"github.com/weir-ml/weir/internal/slurm/batch"
-	"github.com/weir-ml/weir/internal/slurm/launch"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/slurm/batch"
+	"github.com/weir-ml/weir/slurm/launch"
 )
 
 func sallocCommand() command {

@@ -20,7 +20,7 @@ import (
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/transfer"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/host/exitcode"
-	"github.com/weir-ml/weir/internal/slurm/batch"
+	"github.com/weir-ml/weir/slurm/batch"
 	"github.com/weir-ml/weir/workflow"
 )
 

@@ -20,7 +20,7 @@ import (
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/output"
 	"github.com/weir-ml/weir/cmd/weir/internal/cli/slurm/format"
 	"github.com/weir-ml/weir/internal/host/exitcode"
-	"github.com/weir-ml/weir/internal/slurm"
+	"github.com/weir-ml/weir/slurm"
 )
 
 func scontrolCommand() command {

@@ -25,9 +25,9 @@ import (
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/host/exitcode"
-	"github.com/weir-ml/weir/internal/slurm"
-	"github.com/weir-ml/weir/internal/slurm/batch"
-	"github.com/weir-ml/weir/internal/slurm/launch"
+	"github.com/weir-ml/weir/slurm"
+	"github.com/weir-ml/weir/slurm/batch"
+	"github.com/weir-ml/weir/slurm/launch"
 )
 
 func srunCommand() command {

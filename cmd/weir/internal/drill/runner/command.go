@@ -18,8 +18,8 @@ import (
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/host/exitcode"
 	"github.com/weir-ml/weir/internal/humanize"
-	"github.com/weir-ml/weir/internal/run/runview"
-	"github.com/weir-ml/weir/internal/state/proc"
+	"github.com/weir-ml/weir/state/proc"
+	"github.com/weir-ml/weir/state/runview"
 )
 
 // drillCommand runs a command without faults, and then as often as it takes to inject all faults of the plan.

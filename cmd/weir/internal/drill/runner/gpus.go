@@ -16,8 +16,8 @@ import (
 	"github.com/weir-ml/weir/cmd/weir/internal/drill"
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/host/exitcode"
-	"github.com/weir-ml/weir/internal/run/runview"
-	"github.com/weir-ml/weir/internal/state/proc"
+	"github.com/weir-ml/weir/state/proc"
+	"github.com/weir-ml/weir/state/runview"
 )
 
 //go:embed gpujobs/*.py gpujobs/jobs.yaml

@@ -22,8 +22,8 @@ import (
 	"github.com/weir-ml/weir/internal/fault"
 	"github.com/weir-ml/weir/internal/fault/inject"
 	"github.com/weir-ml/weir/internal/host/exitcode"
-	"github.com/weir-ml/weir/internal/run/runview"
 	"github.com/weir-ml/weir/internal/text/apijson"
+	"github.com/weir-ml/weir/state/runview"
 	"github.com/weir-ml/weir/workflow"
 )
 

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/slurm"
+	"github.com/weir-ml/weir/slurm"
 )
 
 // stateCodes maps all of Slurm's job states to their short forms. Filters may name states that Weir never uses.

@@ -11,7 +11,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
-	"github.com/weir-ml/weir/internal/slurm"
+	"github.com/weir-ml/weir/slurm"
 )
 
 // maxWidth limits the column width that a format may request.

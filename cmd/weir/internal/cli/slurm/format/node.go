@@ -9,8 +9,8 @@ import (
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/coordinator/schedule"
-	"github.com/weir-ml/weir/internal/slurm"
+	"github.com/weir-ml/weir/slurm"
+	"github.com/weir-ml/weir/state/schedule"
 )
 
 // node wraps a node record with the values that sinfo and scontrol derive from it.

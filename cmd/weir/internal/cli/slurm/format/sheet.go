@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/weir-ml/weir/internal/slurm"
+	"github.com/weir-ml/weir/slurm"
 )
 
 // sheet is a list of columns in the table style of sacct and sacctmgr.

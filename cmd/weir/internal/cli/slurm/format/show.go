@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
-	"github.com/weir-ml/weir/internal/slurm"
+	"github.com/weir-ml/weir/slurm"
 )
 
 // Show prints blocks of Key=Value pairs like 'scontrol show'. It omits keys that do not apply to Weir, such as power or

@@ -8,7 +8,7 @@ import (
 
 	"github.com/goccy/go-yaml"
 
-	"github.com/weir-ml/weir/internal/slurm"
+	"github.com/weir-ml/weir/slurm"
 )
 
 // object is a JSON object in the output of --json and --yaml. Its keys are the subset of Slurm's OpenAPI v0.0.38 for

@@ -18,7 +18,7 @@ import (
 	"github.com/ncruces/go-strftime"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
-	"github.com/weir-ml/weir/internal/slurm"
+	"github.com/weir-ml/weir/slurm"
 )
 
 // MinJobAge is how long squeue and scontrol list a job after it ends.

@@ -1,0 +1,181 @@
+package reader
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/weir-ml/weir/checkpoint"
+	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/rowfile"
+	"github.com/weir-ml/weir/model/rowfile/rowdisk"
+	"github.com/weir-ml/weir/model/sparse"
+)
+
+// NumRows returns the number of rows in one of a checkpoint's embedding tables.
+func NumRows(manifest *checkpoint.Manifest, table int) (rows int64) {
+	for _, part := range manifest.Parts {
+		if table < len(part.Tables) {
+			rows += int64(part.Tables[table].Rows)
+		}
+	}
+	return rows
+}
+
+// HasLargeTables reports whether a checkpoint's embedding tables are too large to be read into memory.
+func HasLargeTables(manifest *checkpoint.Manifest, b *model.Bundle, m *model.Model) bool {
+	var bytes int64
+	for i, table := range m.Tables() {
+		bytes += rowfile.TableBytes(NumRows(manifest, i), table.Dimension)
+	}
+	return b.Spec.Trees == nil && rowfile.IsLarge(bytes)
+}
+
+// ReadLarge is Read for a checkpoint with large tables. It reads no rows, but makes each of the bundle's row readers a
+// *rowdisk.Copy. The model digest is verified whenever a Copy streams its table, and therefore before it returns any row.
+func ReadLarge(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, b *model.Bundle, m *model.Model) error {
+	if n := manifest.NumParameters(); n != m.NumParameters() {
+		return fmt.Errorf("checkpoint %s has %d parameters, but the model has %d: %w", manifest.Key(), n, m.NumParameters(), checkpoint.ErrDamaged)
+	}
+	values, err := manifest.ReadValues(ctx, store)
+	if err != nil {
+		return err
+	}
+	division, err := m.Divide(b.Parallel, b.Spec)
+	if err != nil {
+		return err
+	}
+	b.Parameters = division.Join(values)
+	tables := &streamedTables{
+		store: store, manifest: manifest, model: m, parameters: b.Parameters, want: b.ParametersDigest(),
+		digests: make([]*sparse.Digest, len(m.Tables())),
+	}
+	var readers []model.RowReader
+	for i, table := range m.Tables() {
+		readers = append(readers, &rowdisk.Copy{
+			Rows: NumRows(manifest, i), Dimension: table.Dimension,
+			Source: func(ctx context.Context) rowdisk.Source { return tables.source(ctx, i) },
+		})
+	}
+	b.SetRowReaders(readers)
+	return nil
+}
+
+// streamedTables streams the tables of a checkpoint, and verifies the model digest, which covers all of them.
+type streamedTables struct {
+	store      blob.Store
+	manifest   *checkpoint.Manifest
+	model      *model.Model
+	parameters []float32
+	want       string
+
+	mu      sync.Mutex       // guards digests
+	digests []*sparse.Digest // by table; nil until it has been streamed
+}
+
+// source streams a table, and ends with an error if the checkpoint does not have the model digest.
+func (t *streamedTables) source(ctx context.Context, table int) rowdisk.Source {
+	return func(yield func(*sparse.Rows, error) bool) {
+		digest, err := t.stream(ctx, table, func(rows *sparse.Rows) bool { return yield(rows, nil) })
+		if digest != nil {
+			err = t.verify(ctx, table, digest)
+		}
+		if err != nil {
+			yield(nil, err)
+		}
+	}
+}
+
+// stream passes the rows of a table to visit, which must not modify them, and returns their digest. The digest is nil if
+// visit returns false.
+func (t *streamedTables) stream(ctx context.Context, table int, visit func(*sparse.Rows) bool) (*sparse.Digest, error) {
+	dimension, digest := t.model.Tables()[table].Dimension, new(sparse.Digest)
+	var h sparse.Hasher
+	var hashing sync.WaitGroup
+	for partition := range t.manifest.Parts {
+		for rows, err := range t.manifest.Rows(ctx, t.store, table, partition) {
+			if err != nil {
+				return nil, err
+			}
+			if rows.Width < dimension {
+				return nil, fmt.Errorf("checkpoint %s: embedding dimension mismatch: expected %d, got %d: %w",
+					t.manifest.Key(), dimension, rows.Width, checkpoint.ErrDamaged)
+			}
+			hashing.Go(func() {
+				for i, key := range rows.Keys {
+					h.Add(digest, key, rows.Row(i)[:dimension])
+				}
+			})
+			wantsMore := visit(rows)
+			hashing.Wait()
+			if !wantsMore {
+				return nil, nil
+			}
+		}
+	}
+	return digest, nil
+}
+
+// verify checks the model digest, given the digest of one table. It first streams the tables that have no digest yet.
+func (t *streamedTables) verify(ctx context.Context, table int, digest *sparse.Digest) (err error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.digests[table] = digest
+	all := make([]sparse.Digest, len(t.digests))
+	for i := range t.digests {
+		if t.digests[i] == nil {
+			if t.digests[i], err = t.stream(ctx, i, func(*sparse.Rows) bool { return true }); err != nil {
+				return err
+			}
+		}
+		all[i] = *t.digests[i]
+	}
+	if got := t.model.Digest(t.parameters, all...); got != t.want {
+		return fmt.Errorf("checkpoint %s: model digest mismatch: training ended with %.12s…, but the checkpoint contains %.12s…: %w",
+			t.manifest.Key(), t.want, got, checkpoint.ErrDamaged)
+	}
+	return nil
+}
+
+// CopyRowFiles returns a reader of the row files of one table of the bundle in dir.
+func CopyRowFiles(store blob.Store, dir string, t *rowfile.Table) *rowdisk.Copy {
+	return &rowdisk.Copy{
+		Rows: t.Rows(), Dimension: t.Dimension,
+		Source: func(ctx context.Context) rowdisk.Source { return StreamRowFiles(ctx, store, dir, t, 0, 1) },
+	}
+}
+
+// StreamRowFiles streams those row files of the bundle in dir whose keys overlap a partition. It holds one at a time.
+func StreamRowFiles(ctx context.Context, store blob.Store, dir string, t *rowfile.Table, partition, partitions int) rowdisk.Source {
+	return func(yield func(*sparse.Rows, error) bool) {
+		var piece sparse.Rows
+		files, size := len(t.Files), max(checkpoint.ChunkRows(t.Dimension), 1)
+		for i := partition * files / partitions; i < files && i*partitions < (partition+1)*files; i++ {
+			f, _, err := t.Read(Getter(ctx, store), dir, i)
+			if errors.Is(err, rowfile.ErrDamaged) || blob.IsLost(err) || errors.Is(err, blob.ErrTooLarge) {
+				err = damagedError{fmt.Errorf("read %s: %w", dir, err)}
+			}
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			for first := 0; first < len(f.Keys()); first += size {
+				if !yield(f.Slice(&piece, first, min(first+size, len(f.Keys()))), nil) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// Getter returns a function that reads row files from a store, until ctx is done.
+func Getter(ctx context.Context, store blob.Store) rowfile.Getter {
+	return func(key string, bytes int64) ([]byte, error) { return store.Get(ctx, key, bytes) }
+}
+
+// damagedError makes an error match checkpoint.ErrDamaged, which callers do not retry, without changing its message.
+type damagedError struct{ error }
+
+func (e damagedError) Unwrap() []error { return []error{e.error, checkpoint.ErrDamaged} }

@@ -1,0 +1,50 @@
+package scoring
+
+import (
+	"context"
+	"slices"
+
+	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/rowfile/rowdisk"
+)
+
+// Expect prepares a model with a large embedding table to score the records of a source. It reads the records once, so
+// that only the embedding rows that they use are copied to disk. It does nothing for other models. Invalid records are
+// left for Predict to report.
+func Expect(ctx context.Context, m Model, source dataloader.Source, open dataloader.Opener) {
+	n, ok := m.(*native)
+	if !ok {
+		return
+	}
+	p := n.predictor
+	tables := streamedTables(p)
+	if tables == nil {
+		return
+	}
+	keys, err := model.BindCategories(p.Categories, func(name string) (int, error) { return slices.Index(p.Columns, name), nil })
+	if err != nil {
+		return
+	}
+	keys.UseMarkers(p.Markers, p.Bundle.Schema.Quantities)
+	var buffer []uint64
+	// After an error, the table is copied completely if that turns out to be necessary.
+	_ = source.Read(ctx, open, p.Columns, func(fields []string, _ *dataloader.Place) error {
+		if buffer, _, err = keys.Read(buffer[:0], fields); err == nil {
+			for _, table := range tables {
+				table.Expect(buffer)
+			}
+		}
+		return nil
+	})
+}
+
+// streamedTables returns the tables of a model that benefit from knowing the keys of their lookups in advance.
+func streamedTables(p *model.Predictor) (tables []*rowdisk.Copy) {
+	for _, reader := range p.Bundle.AllRowReaders() {
+		if table, ok := reader.(*rowdisk.Copy); ok {
+			tables = append(tables, table)
+		}
+	}
+	return tables
+}

@@ -1,0 +1,215 @@
+package rowdisk
+
+import (
+	"context"
+	"fmt"
+	"runtime"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/weir-ml/weir/model/rowfile"
+	"github.com/weir-ml/weir/model/sparse"
+)
+
+// Copy is a model.RowReader for a table that can only be streamed. The first lookup streams the table once, and keeps
+// the rows of the expected keys in a mapped scratch file. A lookup of any other key streams it a second time and keeps
+// every row. Expectations therefore affect only the cost, never the result.
+type Copy struct {
+	// Source streams the table, which has Rows rows of Dimension values.
+	Source    func(context.Context) Source
+	Rows      int64
+	Dimension int
+	// Dir is the directory of scratch files. It defaults to os.TempDir.
+	Dir string
+
+	mu       sync.Mutex // guards the following fields; lookups wait for it while the table is streamed
+	expected filter     // nil if all rows are kept
+	mapped   *mapping   // nil before the first lookup
+}
+
+// mapping holds the files of a Copy. They are unmapped when it is no longer reachable.
+type mapping struct {
+	files rowfile.Set
+	holds filter // nil if it has all rows
+}
+
+// Expect announces keys that will be looked up. It has no effect after the first lookup.
+func (c *Copy) Expect(keys []uint64) { c.expect(keys, c.Rows/4) }
+
+// ExpectOnly is Expect for a caller that announces all keys at once. Its memory depends on them instead of the table.
+func (c *Copy) ExpectOnly(keys []uint64) { c.expect(keys, int64(len(keys))) }
+
+func (c *Copy) expect(keys []uint64, filterWords int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.mapped != nil {
+		return
+	}
+	if c.expected == nil {
+		c.expected = make(filter, min(filterWords+1, maxFilterWords))
+	}
+	for _, key := range keys {
+		word, mask := c.expected.locate(key)
+		*word |= mask
+	}
+}
+
+// ReadRows implements model.RowReader.
+func (c *Copy) ReadRows(ctx context.Context, dst []float32, keys []uint64, unknown func(index int)) error {
+	m, err := c.mappingFor(ctx, keys)
+	if err != nil {
+		return err
+	}
+	defer runtime.KeepAlive(m)
+	return m.files.ReadRows(ctx, dst, keys, unknown)
+}
+
+func (c *Copy) mappingFor(ctx context.Context, keys []uint64) (*mapping, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.expected != nil && slices.ContainsFunc(keys, c.expected.lacks) {
+		c.expected = nil
+	}
+	if c.mapped == nil || (c.expected == nil && c.mapped.holds != nil) {
+		m, err := c.load(ctx)
+		if err != nil {
+			return nil, err
+		}
+		c.mapped = m
+	}
+	return c.mapped, nil
+}
+
+// Sort divides the table into rowfile.NumFiles files, and passes each to emit. The calls are concurrent and unordered,
+// and the content is valid until emit returns. Sort keeps the rows that a first lookup would keep, so that lookups do
+// not stream the table again.
+func (c *Copy) Sort(ctx context.Context, emit func(i int, content []byte) error) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	s := sorter{dir: c.Dir, dimension: c.Dimension, files: rowfile.NumFiles(c.Rows, c.Dimension), fanOut: maxBuckets, threads: Threads(), emit: emit}
+	if c.mapped != nil {
+		return s.sort(ctx, c.Source(ctx), 0, s.files)
+	}
+	var err error
+	c.mapped, err = c.mapFiles(func(keep func(int, []byte) error) error {
+		s.emit = func(i int, content []byte) error {
+			if err := emit(i, content); err != nil {
+				return err
+			}
+			kept, err := c.expected.applyToFile(content, c.Dimension)
+			if err != nil {
+				return err
+			}
+			return keep(i, kept)
+		}
+		return s.sort(ctx, c.Source(ctx), 0, s.files)
+	})
+	return err
+}
+
+// load streams the table, and sorts only the expected rows.
+func (c *Copy) load(ctx context.Context) (*mapping, error) {
+	return c.mapFiles(func(keep func(int, []byte) error) error {
+		return Sort(ctx, c.Dir, c.expected.apply(c.Source(ctx)), c.Dimension, rowfile.NumFiles(c.Rows, c.Dimension), keep)
+	})
+}
+
+// mapFiles maps the files of the expected rows, which write passes to keep, possibly concurrently. It concatenates the
+// files, because a process has a limited number of mappings.
+func (c *Copy) mapFiles(write func(keep func(i int, content []byte) error) error) (*mapping, error) {
+	file, err := Scratch(c.Dir)
+	if err != nil {
+		return nil, fmt.Errorf("copy the embedding table to disk: %w", err)
+	}
+	defer file.Close() // The mapping keeps the content.
+	m := &mapping{files: make(rowfile.Set, rowfile.NumFiles(c.Rows, c.Dimension)), holds: c.expected}
+	extents := make([][2]int64, len(m.files))
+	var size atomic.Int64
+	err = write(func(i int, content []byte) error {
+		padded := int64(len(content)+7) &^ 7 // Keys must be aligned.
+		start := size.Add(padded) - padded
+		if _, err := file.WriteAt(content, start); err != nil {
+			return fmt.Errorf("copy the embedding table to disk: %w", err)
+		}
+		extents[i] = [2]int64{start, start + int64(len(content))}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	content, err := Map(file)
+	if err != nil {
+		return nil, err
+	}
+	runtime.AddCleanup(m, func(content []byte) { _ = Unmap(content) }, content) // It fails only for an invalid mapping.
+	for i, e := range extents {
+		if m.files[i], err = rowfile.Parse(content[e[0]:e[1]]); err != nil {
+			return nil, err
+		}
+	}
+	return m, nil
+}
+
+// filter is a Bloom filter whose three bits for a key are in one word. Keys are hashes, so it does not hash them again.
+type filter []uint64
+
+// maxFilterWords limits a filter to 16 MiB. With 10 million keys, such a filter has about 1% false positives.
+const maxFilterWords = 2 << 20
+
+func (f filter) locate(key uint64) (word *uint64, mask uint64) {
+	return &f[sparse.Partition(key, len(f))], 1<<(key&63) | 1<<(key>>6&63) | 1<<(key>>12&63)
+}
+
+func (f filter) lacks(key uint64) bool {
+	word, mask := f.locate(key)
+	return *word&mask != mask
+}
+
+// applyToFile returns a row file with those rows of content that pass the filter. A nil filter passes all.
+func (f filter) applyToFile(content []byte, dimension int) ([]byte, error) {
+	if f == nil {
+		return content, nil
+	}
+	file, err := rowfile.Parse(content)
+	if err != nil {
+		return nil, err
+	}
+	var keys []uint64
+	var values []float32
+	row := make([]float32, dimension)
+	for i, key := range file.Keys() {
+		if !f.lacks(key) {
+			file.Row(row, i)
+			keys, values = append(keys, key), append(values, row...)
+		}
+	}
+	return rowfile.Encode(keys, values, dimension)
+}
+
+// apply returns the rows that pass the filter. A nil filter passes all.
+func (f filter) apply(rows Source) Source {
+	if f == nil {
+		return rows
+	}
+	return func(yield func(*sparse.Rows, error) bool) {
+		var kept sparse.Rows
+		for piece, err := range rows {
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			kept.Keys = kept.Keys[:0]
+			kept.Values = kept.Values[:0]
+			kept.Width = piece.Width
+			for i, key := range piece.Keys {
+				if !f.lacks(key) {
+					kept.Keys, kept.Values = append(kept.Keys, key), append(kept.Values, piece.Row(i)...)
+				}
+			}
+			if !yield(&kept, nil) {
+				return
+			}
+		}
+	}
+}
