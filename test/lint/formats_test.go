@@ -50,8 +50,8 @@ func TestReleasedFormatsAreFinal(t *testing.T) {
 }
 
 var (
-	// stateMachine has the packages of the transitions, which replay stored entries.
-	stateMachine = []string{"state", "state/access", "state/outbox", "state/rules"}
+	// transitions has the packages that replay stored entries.
+	transitions = []string{"state", "state/access", "state/outbox", "state/rules"}
 	// stateReaders interpret a stored run or cluster by the log format that created it.
 	stateReaders = []string{"state/stateview/task.go", "coordinator/internal/ownership/ownership.go", "cmd/weir/internal/cli/runs/faults.go"}
 	// dataReaders read stored datasets, models and checkpoints.
@@ -83,7 +83,7 @@ func TestRunningCodeKnowsOneEarlierRelease(t *testing.T) {
 		if match := numberedEdition.FindString(text); match != "" {
 			t.Errorf("%s tests an edition by its number, in %q", name, match)
 		}
-		if slices.Contains(stateMachine, path.Dir(name)) || slices.Contains(stateReaders, name) {
+		if slices.Contains(transitions, path.Dir(name)) || slices.Contains(stateReaders, name) {
 			continue
 		}
 		for _, use := range ruleUse.FindAllStringSubmatch(text, -1) {
