@@ -31,10 +31,15 @@ func (c *Coordinator) prepareState(ctx context.Context, l *leaderState) {
 		}
 		pause := consensus.RetryInterval
 		old, _ := errors.AsType[*control.OldReleaseError](err)
-		if previous := c.oldMember.Swap(old); old == nil {
+		previous := c.oldMember.Swap(old)
+		switch {
+		case old == nil:
 			c.logger.Info("the state is not ready yet", "error", err)
-		} else if pause = consensus.FormatInterval; previous == nil {
+		case previous == nil:
 			c.logger.Error("the cluster serves no requests", "error", err)
+		}
+		if old != nil {
+			pause = consensus.FormatInterval
 		}
 		wait.Until(ctx, nil, time.Now().Add(pause))
 	}

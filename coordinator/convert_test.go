@@ -62,7 +62,8 @@ func withOldCluster(t *testing.T, format uint32, tails map[string][]string, test
 // snapshotFormat returns the format of a coordinator's newest snapshot, or 0 if it has none.
 func (f *rolesFixture) snapshotFormat(id string) uint32 {
 	list, err := f.storage[id].Snapshots.List()
-	if f.check(nil, err); len(list) == 0 {
+	f.check(nil, err)
+	if len(list) == 0 {
 		return 0
 	}
 	_, content, err := f.storage[id].Snapshots.Open(list[0].ID)
@@ -92,7 +93,8 @@ func TestStoppedClusterIsConverted(t *testing.T) {
 					for id, c := range f.running {
 						c.store.View(func(m *state.Machine) {
 							encoded, err := m.Snapshot()
-							if states = append(states, string(encoded)); err != nil || m.Node("confirmed") == nil {
+							states = append(states, string(encoded))
+							if err != nil || m.Node("confirmed") == nil {
 								t.Errorf("coordinator %s has the nodes %v: %v", id, m.Nodes(), err)
 							}
 						})

@@ -103,7 +103,8 @@ func (c *Coordinator) runTerm(ctx context.Context) {
 	l.Term = leader.New(ctx, c.leaderConfig(), deps)
 	l.resign = func() { cancel(consensus.ErrTermEnded); c.setLeading(nil) }
 	l.leadership = c.node.NewLeadership(l.resign, l.ReconnectStreams)
-	if c.prepareState(ctx, l); ctx.Err() != nil {
+	c.prepareState(ctx, l)
+	if ctx.Err() != nil {
 		return
 	}
 	loops := c.assemble(l) // Leases start here, so this follows the wait above.

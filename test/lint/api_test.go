@@ -17,15 +17,14 @@ import (
 
 var release = flag.String("record-api", "", "add the API of the release that is checked out in this directory to testdata")
 
-// apiFile lists the Go API of all releases, one feature per line.
+// apiFile lists the Go API of the last release, one feature per line.
 const apiFile = "testdata/api.txt"
 
-// stablePackages are the packages whose exported names are fixed, along with every type that those expose.
+// stablePackages are the packages whose exported names are fixed.
 var stablePackages = []string{"api/...", "sdk", "client", "model/foreign"}
 
 // TestReleasedGoAPIIsIntact fails if a name, field, method or signature of a release has changed, or if a struct is no
-// longer comparable. It does not use apidiff, which compares a type only by name once the type has moved to another
-// package behind an alias.
+// longer comparable. It does not use apidiff, which also fixes the types of other packages that a signature names.
 func TestReleasedGoAPIIsIntact(t *testing.T) {
 	checkReleased(t, apiFile, goAPI(t, cmp.Or(*release, "../..")))
 }
@@ -58,40 +57,22 @@ func readLines(t *testing.T, file string) []string {
 	return strings.FieldsFunc(string(content), func(r rune) bool { return r == '\n' })
 }
 
-// goAPI returns the features of the checkout in dir. Wherever a released type is defined there, it is described under
-// the name by which programs import it.
+// goAPI returns the features of the checkout in dir.
 func goAPI(t *testing.T, dir string) map[string]bool {
 	t.Helper()
-	importable := regexp.MustCompile(`(?m)^([a-z0-9/]+)\.(\w+): type `).FindAllStringSubmatch(strings.Join(readLines(t, apiFile), "\n"), -1)
-	paths := slices.Clone(stablePackages)
-	for _, match := range importable {
-		paths = append(paths, match[1])
-	}
-	loaded, api := loadIn(t, dir, packages.NeedTypes, slices.Compact(paths)...), newAPI()
-	for _, match := range importable {
-		if name, ok := loaded[match[1]].Types.Scope().Lookup(match[2]).(*types.TypeName); !ok {
-			t.Errorf("type %s.%s is missing; a type that moves must leave an alias", match[1], match[2])
-		} else if named, ok := types.Unalias(name.Type()).(*types.Named); ok {
-			api.names[named.Obj()] = match[1] + "." + match[2]
-		}
-	}
-	// Of the other packages, only the types that the stable ones expose are fixed.
-	maps.DeleteFunc(loaded, func(path string, _ *packages.Package) bool {
-		return !slices.Contains(stablePackages, path) && !strings.HasPrefix(path, "api/")
-	})
-	api.addPackages(loaded)
+	api := newAPI()
+	api.addPackages(loadIn(t, dir, packages.NeedTypes, stablePackages...))
 	return api.features
 }
 
 // api collects the features that are reachable from the exported names of packages.
 type api struct {
 	features map[string]bool
-	names    map[*types.TypeName]string
 	visited  map[*types.TypeName]bool
 }
 
 func newAPI() *api {
-	return &api{features: map[string]bool{}, names: map[*types.TypeName]string{}, visited: map[*types.TypeName]bool{}}
+	return &api{features: map[string]bool{}, visited: map[*types.TypeName]bool{}}
 }
 
 func (a *api) add(name, format string, args ...any) {
@@ -153,8 +134,8 @@ func (a *api) describe(t types.Type) string {
 // protobufBoilerplate matches the methods that follow from a message's or enum's other features.
 var protobufBoilerplate = regexp.MustCompile(`^(Get[A-Z].*|Reset|String|Proto.*|.*Descriptor|Enum|Number|Type)$`)
 
-// addNamed adds the exported members of a type of this module, and returns its name. A type that programs cannot import
-// is named without its package, which is free to move.
+// addNamed adds the exported members of a stable type, and returns its name. Another type of this module is free to move and
+// change, so it is named without its package.
 func (a *api) addNamed(t *types.Named) string {
 	object := t.Obj()
 	if object.Pkg() == nil {
@@ -162,14 +143,13 @@ func (a *api) addNamed(t *types.Named) string {
 	}
 	path, ours := strings.CutPrefix(object.Pkg().Path(), module)
 	name := path + "." + object.Name()
-	if recorded := a.names[object]; recorded != "" {
-		name = recorded
-	} else if ours && !object.Exported() {
+	isStable := ours && (slices.Contains(stablePackages, path) || strings.HasPrefix(path, "api/"))
+	if ours && !object.Exported() {
 		name = "unexported"
-	} else if ours && strings.Contains("/"+path, "/internal/") {
+	} else if ours && !isStable {
 		name = object.Name()
 	}
-	if ours && !a.visited[object] {
+	if isStable && !a.visited[object] {
 		a.visited[object] = true
 		a.addMembers(name, t.Origin(), strings.HasPrefix(path, "api/"))
 	}

@@ -17,8 +17,10 @@ var citedExtensions = []string{".go", ".proto", ".ts", ".tsx", ".md"}
 // notInRepository lists the names that look like citations, but whose files rightly do not exist.
 var notInRepository = []string{
 	// The reader or a program creates them.
-	"workflow/internal/operator/count.go", "worker/internal/operator/count.go", "internal/edition/edition5.go",
+	"workflow/internal/operator/count.go", "worker/internal/operator/count.go",
 	"examples/synthetic-ctr/clicks.csv", "test/screenshots",
+	// The changelog lists them as removed.
+	"serve/door", "coordinator/signin",
 	// They belong to Parquet and TensorFlow.
 	"LogicalTypes.md", "feature.proto",
 	// A unit, a task and a Kubernetes object.

@@ -57,8 +57,8 @@ var (
 	// dataReaders read stored datasets, models and checkpoints.
 	dataReaders = []string{"model", "dataloader", "inference", "job", "training/settings", "worker"}
 
-	ruleUse         = regexp.MustCompile(`(?m)^[^/\n]*?\brules\.([A-Z]\w+)`)
-	numberedEdition = regexp.MustCompile(`\.Has\(\d|[eE]dition(\(\))?\)? *[<>=]=? *[2-8]\b`)
+	ruleUse         = regexp.MustCompile(`(?m)^[^/\n]*?[^.\w]rules\.([A-Z]\w+)`)
+	numberedEdition = regexp.MustCompile(`\.Has\(\d|[eE]dition(\(\))?\)? *([<>]=?|[=!]=) *[2-8]\b`)
 )
 
 func TestRunningCodeKnowsOneEarlierRelease(t *testing.T) {
