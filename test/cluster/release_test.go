@@ -38,7 +38,8 @@ func (c *cluster) startOnDisk(directory string) {
 
 // For each log format, testdata holds a coordinator's data directory and the blob store as the first release with that
 // format left them during a training job, and the digest that the release produced. The current code must resume the
-// job, and from edition.Released produce the same digest. From format 6, other work is in progress too, and must end as in the file outcome.
+// job, and produce the same digest, or, before edition.Released, mark the run as not exact.
+// From format 6, other work is in progress too, and must end as in the file outcome.
 //
 // To add a release, copy the tests of this package to its worktree and run there:
 //
@@ -79,6 +80,9 @@ func TestResumesDataOfEarlierReleases(t *testing.T) {
 					t.Errorf("%s\nresumed from version %d with digest %s, want %s",
 						describe(run), step.Assignment.GetRestore().GetVersion(), step.Outputs["digest"], digest)
 				}
+				if (run.NotExact == "") != isExact {
+					t.Errorf("a run of edition %d has the mark %q", run.Edition, run.NotExact)
+				}
 				if want, err := os.ReadFile(filepath.Join(release, "outcome")); errors.Is(err, fs.ErrNotExist) {
 					return
 				} else if got := c.finishFormat6Work(); err != nil || got != string(want) {
@@ -87,6 +91,9 @@ func TestResumesDataOfEarlierReleases(t *testing.T) {
 				fork := (&forker{cluster: c, client: client}).fork(run, &weirv1.ForkRequest{At: 33})
 				if fork.Edition != run.Edition || (isExact && trained(fork, "digest") != string(digest)) {
 					t.Errorf("a fork has edition %d and digest %s, want %d and %s", fork.Edition, trained(fork, "digest"), run.Edition, digest)
+				}
+				if (fork.NotExact == "") != isExact {
+					t.Errorf("a fork of edition %d has the mark %q", fork.Edition, fork.NotExact)
 				}
 			})
 		})
