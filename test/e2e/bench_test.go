@@ -61,7 +61,8 @@ func TestClicksBenchmarkMeasuresBothRounds(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("SKIPPED: needs /proc")
 	}
-	r := run(t, weirBinary(t), os.Environ(), strings.Fields("bench clicks --records 4000 --server-memory auto --peers none --only total -o json")...)
+	const command = "bench clicks --records 4000 --server-memory auto --latency 1ms --compare --downsample 0.5 --next-day 0.2 --peers none --only total -o json"
+	r := run(t, weirBinary(t), os.Environ(), strings.Fields(command)...)
 	var rows []struct {
 		Costs struct{ Weir map[string]float64 }
 	}
@@ -69,7 +70,7 @@ func TestClicksBenchmarkMeasuresBothRounds(t *testing.T) {
 		t.Fatalf("exit code %d, %v: %s%s", r.code, err, r.stdout, r.stderr)
 	}
 	for _, row := range rows {
-		for _, name := range []string{"seconds", "cpu_seconds", "stored_bytes", "log_loss"} {
+		for _, name := range []string{"seconds", "cpu_seconds", "stored_bytes", "requests", "log_loss"} {
 			if !(row.Costs.Weir[name] > 0) {
 				t.Errorf("%s is not positive: %v", name, row.Costs.Weir)
 			}

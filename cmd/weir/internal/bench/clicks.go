@@ -9,6 +9,7 @@ import (
 	"os"
 	"runtime"
 	"slices"
+	"time"
 
 	"github.com/weir-ml/weir/internal/host/exitcode"
 )
@@ -24,6 +25,16 @@ type ClicksJob struct {
 	Until string
 	// Holdout is the fraction of the records that forms the test set. With 0, the test set is a separate file.
 	Holdout float64
+	// TestRecords is the size of that file. The default is a seventh of Records, and at most 100,000.
+	TestRecords int
+	// NextDay is the size of the second round, as a fraction of Records.
+	NextDay float64
+	// Downsample is the share of the records without a click that training uses, or 1 for all.
+	Downsample float64
+	// Compare adds a step that compares the next day's model with the first.
+	Compare bool
+	// Latency, if it is not negative, makes the blob store a bucket that delays each request so long.
+	Latency time.Duration
 	Nodes   int
 	// ServerMemory is a size such as "3GiB", or "auto" for a train step without resources.
 	ServerMemory string
@@ -45,6 +56,10 @@ type Cost struct {
 	CPUSeconds float64 `json:"cpu_seconds"`
 	// TaskCPUSeconds is the exact CPU time of the steps' own processes, without daemons, clients and serving processes.
 	TaskCPUSeconds float64 `json:"task_cpu_seconds,omitempty"`
+	// SerialSeconds is the time in which the cluster used about one core or less.
+	SerialSeconds float64 `json:"serial_seconds,omitempty"`
+	// StoreLoad is measured only with ClicksJob.Latency.
+	StoreLoad
 	// StoredBytes were written to the blob store, or to a peer's model files. Later deletions are not subtracted.
 	StoredBytes int64 `json:"stored_bytes"`
 	// CacheBytes is the size of the nodes' caches, or of a peer's converted files, at the end of the phase.
@@ -70,7 +85,7 @@ const (
 
 var (
 	clickRounds = []string{"first", "next-day"}
-	clickSteps  = []string{"split", "train", "evaluate", "export", "deploy"}
+	clickSteps  = []string{"split", "train", "evaluate", "compare", "export", "deploy"}
 	clickPhases = slices.Concat([]string{phaseSubmit}, clickSteps, []string{phaseFirstStep, phaseModel, phaseTotal})
 )
 
@@ -84,6 +99,10 @@ func (r roundCosts) sum(phases ...string) (total Cost) {
 		total.Seconds += c.Seconds
 		total.CPUSeconds += c.CPUSeconds
 		total.TaskCPUSeconds += c.TaskCPUSeconds
+		total.SerialSeconds += c.SerialSeconds
+		total.Requests += c.Requests
+		total.RequestSeconds += c.RequestSeconds
+		total.BusySeconds += c.BusySeconds
 		total.StoredBytes += c.StoredBytes
 		total.CacheBytes, total.LogLoss = c.CacheBytes, cmp.Or(c.LogLoss, total.LogLoss)
 	}
@@ -98,10 +117,16 @@ func (j ClicksJob) validate() error {
 		return exitcode.Usagef("--days must be between 1 and --records, got %d", j.Days)
 	case j.Order != "file" && j.Order != "shuffled":
 		return exitcode.Usagef("--order must be file or shuffled, got %q", j.Order)
-	case !slices.Contains(clickSteps, j.Until):
+	case !slices.Contains(clickSteps, j.Until) || j.Until == "compare":
 		return exitcode.Usagef("--until must be split, train, evaluate, export or deploy, got %q", j.Until)
 	case !(j.Holdout >= 0 && j.Holdout < 1):
 		return exitcode.Usagef("--holdout must be at least 0 and less than 1, got %g", j.Holdout)
+	case j.TestRecords < 0:
+		return exitcode.Usagef("--test-records must not be negative, got %d", j.TestRecords)
+	case j.nextRecords() < 1 || !(j.NextDay <= 1):
+		return exitcode.Usagef("--next-day must give at least one record, and be at most 1, got %g", j.NextDay)
+	case !(j.Downsample > 0 && j.Downsample <= 1):
+		return exitcode.Usagef("--downsample must be greater than 0 and at most 1, got %g", j.Downsample)
 	case j.Nodes < 1:
 		return exitcode.Usagef("--nodes must be at least 1, got %d", j.Nodes)
 	}
@@ -123,7 +148,13 @@ func (j ClicksJob) logistic() ClicksJob {
 }
 
 // steps returns the steps of the workflow.
-func (j ClicksJob) steps() []string { return clickSteps[:slices.Index(clickSteps, j.Until)+1] }
+func (j ClicksJob) steps() []string {
+	steps := slices.Clone(clickSteps[:slices.Index(clickSteps, j.Until)+1])
+	return slices.DeleteFunc(steps, func(name string) bool { return name == "compare" && !j.Compare })
+}
+
+// nextRecords returns the size of the next day.
+func (j ClicksJob) nextRecords() int { return int(j.NextDay * float64(j.Records)) }
 
 // rounds returns the rounds to run. The next day's training needs an exported model for its warm start.
 func (j ClicksJob) rounds() []string {
@@ -259,8 +290,8 @@ func (b *clicksBench) references(ctx context.Context, job ClicksJob, messages io
 		if !ok || peer.isLogistic != job.isLogistic || !b.selectsSide(job, "/"+name) {
 			continue
 		}
-		if job.Holdout > 0 {
-			fmt.Fprintf(messages, "Skipping rows: %s needs a separate test file; omit --holdout\n", peer.name)
+		if job.Holdout > 0 || job.Downsample < 1 {
+			fmt.Fprintf(messages, "Skipping rows: %s needs all records and a separate test file; omit --holdout and --downsample\n", peer.name)
 		} else if err := checkModules(ctx, peer.modules, peer.packages, "the comparison with "+peer.name+" needs its Python packages"); err != nil {
 			fmt.Fprintln(messages, "Skipping rows:", err)
 		} else {
@@ -273,7 +304,7 @@ func (b *clicksBench) references(ctx context.Context, job ClicksJob, messages io
 // addRows adds the selected rows of the phases that both sides have. reference may be nil.
 func (b *clicksBench) addRows(own, reference *clicksSide) {
 	for i, round := range own.job.rounds() {
-		records := []int{b.job.Records, b.job.Records / nextDayDivisor}[i]
+		records := []int{b.job.Records, b.job.nextRecords()}[i]
 		speeds := func(c *Cost) []float64 { // one value per run, because a row reports their number
 			speed := 0.0
 			if c != nil {

@@ -14,7 +14,10 @@ import (
 )
 
 func smallClicksJob() ClicksJob {
-	return ClicksJob{Records: 1000, Days: 3, Seed: 1, Order: "file", Until: "deploy", Nodes: 1, ServerMemory: "1GiB", Peers: []string{"fbgemm", "vw"}}
+	return ClicksJob{
+		Records: 1000, Days: 3, Seed: 1, Order: "file", Until: "deploy", NextDay: 0.005, Downsample: 1, Latency: -1, Nodes: 1,
+		ServerMemory: "1GiB", Peers: []string{"fbgemm", "vw"},
+	}
 }
 
 func TestClickLogsAreSeededAndHaveCriteosLayout(t *testing.T) {
@@ -53,11 +56,12 @@ func TestClickLogsAreSeededAndHaveCriteosLayout(t *testing.T) {
 func TestClickWorkflowsAreValid(t *testing.T) {
 	dir, plain, other := t.TempDir(), smallClicksJob(), smallClicksJob()
 	other.Order, other.Holdout, other.ServerMemory, other.Separate = "shuffled", 0.1, "auto", true
+	other.Compare, other.Downsample = true, 0.1
 	if _, err := writeClickLogs(t.Context(), dir, plain); err != nil {
 		t.Fatal(err)
 	}
 	for _, job := range []ClicksJob{plain, other, plain.logistic(), other.logistic()} {
-		for i, until := range clickSteps {
+		for i, until := range job.steps() {
 			job.Until = until
 			if i > 0 && strings.Contains(job.workflow(), "workers:") != job.Separate {
 				t.Errorf("%+v: only a separate job may set the number of workers:\n%s", job, job.workflow())
@@ -145,11 +149,24 @@ func TestPeersAreCreditedWithTheirFastestWayToAModel(t *testing.T) {
 
 func TestStoredBytesCountInThePhaseThatWroteThem(t *testing.T) {
 	at := func(second int64) time.Time { return time.Unix(second, 0) }
-	m := clusterMeter{objects: map[string]blob.Object{
+	m := clusterMeter{cluster: new(peerCluster), objects: map[string]blob.Object{
 		"before": {Bytes: 1, Modified: at(10)}, "within": {Bytes: 2, Modified: at(20)}, "after": {Bytes: 4, Modified: at(21)},
 	}}
 	got := m.between(reading{at(10), time.Second, 5}, reading{at(20), 4 * time.Second, 7})
 	if want := (Cost{Seconds: 10, CPUSeconds: 3, StoredBytes: 2, CacheBytes: 7}); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+func TestSerialTimeAndRequestsCountInTheirPhase(t *testing.T) {
+	at := func(second int64) time.Time { return time.Unix(second, 0) }
+	slow := &slowBucket{requests: []period{{at(12), at(14)}, {at(9), at(11)}, {at(11), at(13)}, {at(18), at(19)}, {at(20), at(22)}}}
+	m := clusterMeter{cluster: &peerCluster{slow: slow}, samples: []reading{
+		{at: at(8)}, {at: at(12), cpu: 4 * time.Second}, {at: at(17), cpu: 14 * time.Second},
+		{at: at(22), cpu: 15 * time.Second}, {at: at(25), cpu: 15 * time.Second},
+	}}
+	got := m.between(reading{at: at(10)}, reading{at: at(20)})
+	if want := (StoreLoad{Requests: 3, RequestSeconds: 5, BusySeconds: 4}); got.StoreLoad != want || got.SerialSeconds != 2+3 {
+		t.Errorf("got %+v, want %+v and 5 serial seconds", got, want)
 	}
 }

@@ -2,6 +2,7 @@ package bench
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/hex"
@@ -21,8 +22,6 @@ import (
 const (
 	numClickCounts = 13
 	maxTestClicks  = 100_000
-	// nextDayDivisor makes the next day 0.5% of the first round.
-	nextDayDivisor = 200
 )
 
 // clickCardinalities has the number of possible values of each categorical column. As in Criteo's logs, a few columns
@@ -66,8 +65,8 @@ func writeClickLogs(ctx context.Context, dir string, job ClicksJob) (logs clickL
 	for day := range job.Days {
 		logs.days = append(logs.days, write(fmt.Sprintf("days/day_%d.tsv", day), day, (job.Records+day)/job.Days))
 	}
-	logs.nextDay = write(fmt.Sprintf("day_%d.tsv", job.Days), job.Days, job.Records/nextDayDivisor)
-	logs.test = write("test.tsv", job.Days+1, min(job.Records/7, maxTestClicks))
+	logs.nextDay = write(fmt.Sprintf("day_%d.tsv", job.Days), job.Days, job.nextRecords())
+	logs.test = write("test.tsv", job.Days+1, cmp.Or(job.TestRecords, min(job.Records/7, maxTestClicks)))
 	return logs, group.Wait()
 }
 

@@ -63,16 +63,24 @@ func (j ClicksJob) workflow() string {
 	if j.Holdout == 0 {
 		inputs, test = inputs+", "+fileInput("test", "test.tsv"), `test: "${inputs.test}"`
 	}
+	if j.Downsample < 1 {
+		test += fmt.Sprintf(`, downsample: {"0": %g}`, j.Downsample)
+	}
 	model := deepFMSettings
 	if j.isLogistic {
 		model = logisticSettings
+	}
+	lastScoring := "evaluate"
+	if j.Compare {
+		lastScoring = "compare"
 	}
 	steps := map[string]string{
 		"split": fmt.Sprintf(`with: {data: "${inputs.days}", %s, label: click, header: [%s], categories: [%s]}`,
 			test, strings.Join(columns, ", "), strings.Join(categories, ", ")),
 		"train":    fmt.Sprintf(`resources: %s, with: {data: "${steps.split.train}", epochs: 1, %s, %s}`, j.resources(), j.execution(), model),
 		"evaluate": `with: {data: "${steps.split.test}", model: "${steps.train.model}", importance: false}`,
-		"export":   `after: [evaluate], with: {model: "${steps.train.model}", name: clicks}`,
+		"compare":  `after: [evaluate], with: {data: "${steps.split.test}", model: "${steps.train.model}", against: clicks@latest or none}`,
+		"export":   `after: [` + lastScoring + `], with: {model: "${steps.train.model}", name: clicks}`,
 		"deploy":   `with: {model: "${steps.export.model}"}`,
 	}
 	if j.ignoresBaseline {
@@ -97,7 +105,14 @@ func (b *clicksBench) weirSide(job ClicksJob, weir launcher, description string)
 		home, added := filepath.Join(b.dir, "weir"), filepath.Join(b.daysDir(), filepath.Base(b.logs.nextDay))
 		defer os.RemoveAll(home)
 		defer os.Remove(added)
-		cluster, err := startPeerCluster(ctx, weir, home, "--nodes", strconv.Itoa(job.Nodes))
+		var slow *slowBucket
+		if job.Latency >= 0 {
+			if slow, err = startSlowBucket(job.Latency); err != nil {
+				return nil, err
+			}
+			defer func() { err = errors.Join(err, slow.stop()) }()
+		}
+		cluster, err := startPeerCluster(ctx, weir, home, slow, "--nodes", strconv.Itoa(job.Nodes))
 		if err != nil {
 			return nil, err
 		}

@@ -10,8 +10,14 @@ import (
 	"github.com/weir-ml/weir/internal/blob"
 )
 
-// storeListInterval is much shorter than the life of a superseded checkpoint.
-const storeListInterval = 2 * time.Second
+const (
+	// storeListInterval is much shorter than the life of a superseded checkpoint.
+	storeListInterval = 2 * time.Second
+	// sampleInterval has 25 ticks of the kernel's CPU accounting.
+	sampleInterval = 250 * time.Millisecond
+	// serialCores is the most that one thread uses together with the daemons and the garbage collector.
+	serialCores = 1.25
+)
 
 // reading is the state of a cluster at the end of a phase.
 type reading struct {
@@ -29,6 +35,8 @@ type clusterMeter struct {
 	clientCPU time.Duration
 	// objects has every object that was listed, with the time at which it was first written. Read it only after stop.
 	objects map[string]blob.Object
+	// samples has the CPU time at every sampleInterval. Read it only after stop.
+	samples []reading
 	// stop lists the store for the last time. It may be called repeatedly.
 	stop func() error
 }
@@ -41,18 +49,27 @@ func startMeter(ctx context.Context, cluster *peerCluster) (*clusterMeter, error
 	m.first = m.read(time.Now())
 	stopped, done := make(chan struct{}), make(chan error)
 	go func() {
-		var err error
-		for running := true; running && err == nil; err = m.listStore(ctx) {
-			select {
-			case <-stopped:
-				running = false
-			case <-time.After(storeListInterval):
-			}
-		}
-		done <- err
+		done <- m.watch(ctx, stopped)
 	}()
 	m.stop = sync.OnceValue(func() error { close(stopped); return <-done })
 	return m, nil
+}
+
+// watch samples the CPU time and lists the store until stopped is closed.
+func (m *clusterMeter) watch(ctx context.Context, stopped <-chan struct{}) error {
+	sample, list := time.Tick(sampleInterval), time.Tick(storeListInterval)
+	for {
+		select {
+		case <-sample:
+			m.samples = append(m.samples, reading{at: time.Now(), cpu: cpuTimeOfTree(m.cluster.dev.Process.Pid)})
+		case <-list:
+			if err := m.listStore(ctx); err != nil {
+				return err
+			}
+		case <-stopped:
+			return m.listStore(ctx)
+		}
+	}
 }
 
 func (m *clusterMeter) listStore(ctx context.Context) error {
@@ -84,6 +101,13 @@ func (m *clusterMeter) between(from, to reading) Cost {
 			c.StoredBytes += object.Bytes
 		}
 	}
+	for i := 1; i < len(m.samples); i++ {
+		before, after := m.samples[i-1], m.samples[i]
+		if (after.cpu - before.cpu).Seconds() <= serialCores*after.at.Sub(before.at).Seconds() {
+			c.SerialSeconds += max(0, min(after.at.Sub(from.at), to.at.Sub(from.at))-max(before.at.Sub(from.at), 0)).Seconds()
+		}
+	}
+	c.StoreLoad = m.cluster.slow.load(period{from.at, to.at})
 	return c
 }
 

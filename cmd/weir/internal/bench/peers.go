@@ -18,6 +18,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/client"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/blob/cas"
 )
 
@@ -139,12 +140,12 @@ func Peers(ctx context.Context, o Options, examples string, warnings io.Writer) 
 	}
 	defer os.RemoveAll(p.dir)
 
-	if p.current, err = startPeerCluster(ctx, o.Weir, filepath.Join(p.dir, "current")); err != nil {
+	if p.current, err = startPeerCluster(ctx, o.Weir, filepath.Join(p.dir, "current"), nil); err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, p.current.stop()) }()
 	if o.Earlier != nil {
-		if p.earlier, err = startPeerCluster(ctx, o.Earlier.command, filepath.Join(p.dir, "earlier")); err != nil {
+		if p.earlier, err = startPeerCluster(ctx, o.Earlier.command, filepath.Join(p.dir, "earlier"), nil); err != nil {
 			return nil, fmt.Errorf("%s: %w", o.Earlier, err)
 		}
 		defer func() { err = errors.Join(err, p.earlier.stop()) }()
@@ -178,19 +179,25 @@ type peerCluster struct {
 	dir     string
 	api     weirv1.ControlClient
 	store   blob.Store
+	slow    *slowBucket // nil if the store is a directory
 	objects cas.Store
 	// dev is the running 'weir dev'. Its environment names the cluster's context file.
 	dev  *exec.Cmd
 	stop func() error
 }
 
-// startPeerCluster creates dir, and starts a cluster in it. flags are added to those of 'weir dev'.
-func startPeerCluster(ctx context.Context, weir launcher, dir string, flags ...string) (*peerCluster, error) {
+// startPeerCluster creates dir, and starts a cluster in it. Its store is slow, or a directory if that is nil. flags are added
+// to those of 'weir dev'.
+func startPeerCluster(ctx context.Context, weir launcher, dir string, slow *slowBucket, flags ...string) (*peerCluster, error) {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return nil, err
 	}
 	contextPath, storage := filepath.Join(dir, "context.json"), blob.DirectoryURL(filepath.Join(dir, "store"))
-	store, err := blob.Open(ctx, storage)
+	ownStorage := storage
+	if slow != nil {
+		storage, ownStorage = slow.url, slow.ownURL
+	}
+	store, err := bucket.Open(ctx, ownStorage)
 	if err != nil {
 		return nil, err
 	}
@@ -205,7 +212,7 @@ func startPeerCluster(ctx context.Context, weir launcher, dir string, flags ...s
 		return nil, errors.Join(err, stopDaemons(), store.Close())
 	}
 	stop := func() error { return errors.Join(api.Close(), stopDaemons(), store.Close()) }
-	return &peerCluster{dir: dir, api: api.Control(), store: store, objects: cas.New(store), dev: dev, stop: stop}, nil
+	return &peerCluster{dir: dir, api: api.Control(), store: store, slow: slow, objects: cas.New(store), dev: dev, stop: stop}, nil
 }
 
 // selectJobs returns the selected jobs whose peers are installed, and an error that names the missing peers.

@@ -446,6 +446,12 @@ func (t *benchTable) printCost(side string, c bench.Cost) {
 	if c.TaskCPUSeconds != 0 {
 		fmt.Fprintf(t.out, ", %s CPU s in tasks", formatSignificant(c.TaskCPUSeconds))
 	}
+	if c.SerialSeconds != 0 {
+		fmt.Fprintf(t.out, ", %.0f%% on one core", 100*c.SerialSeconds/c.Seconds)
+	}
+	if c.Requests != 0 {
+		fmt.Fprintf(t.out, ", %d requests, %.1f in flight", c.Requests, c.InFlight())
+	}
 	if c.LogLoss != 0 {
 		fmt.Fprintf(t.out, ", test log loss %.5f", c.LogLoss)
 	}

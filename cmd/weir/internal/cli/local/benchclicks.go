@@ -14,11 +14,11 @@ func newBenchClicksCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "clicks", Short: "Benchmark a job on click logs, from raw files to a served model", Args: cobra.NoArgs,
 		Long: `Generate click logs in Criteo's layout, and run a workflow that trains and deploys a DeepFM model
-on a temporary cluster. Then add a day with 0.5% more records, and run it again with a warm start.
+on a temporary cluster. Then add a day of records, and run it again with a warm start.
 The rows are clicks/ROUND/PHASE, where ROUND is first or next-day, and PHASE is:
 
   submit       'weir submit', which hashes and uploads the files
-  split, train, evaluate, export
+  split, train, evaluate, compare, export
                the step of that name
   deploy       the step, until the new version has served a prediction
   first-step   from the submission to the first training step, so all decoding before it
@@ -26,8 +26,10 @@ The rows are clicks/ROUND/PHASE, where ROUND is first or next-day, and PHASE is:
   total        all phases that ran
 
 A row has the speed in new records per second, so a ratio above 1 means that Weir is faster. Below
-it are each side's time, CPU time, bytes written to the blob store, size of the nodes' caches, and
-test log loss. A row with a baseline ends in its name:
+it are each side's time, CPU time, bytes written to the blob store, size of the nodes' caches, the
+share of the time in which about one core or less was busy, and the test log loss. With --latency,
+they include the store's requests, and the mean number in flight while there was any. A row with a
+baseline ends in its name:
 
   /earlier     the release that --earlier names, with the same settings
   /fbgemm      the same model in PyTorch, with FBGEMM's fused embedding tables
@@ -45,8 +47,12 @@ The command needs Linux and about 3 kB of temporary disk space per record. --sec
 effect. The default --timeout is 10 minutes, plus 5 for each million records, per run.`,
 		Example: `  weir bench clicks
   weir bench clicks --records 7000000 --until split --peers none
+  weir bench clicks --latency 30ms --test-records 700000 --compare --next-day 0.2 --peers none
   env WEIR_PYTHON=.venv/bin/python weir bench clicks --order shuffled --only model`,
 		PreRunE: func(cmd *cobra.Command, _ []string) error {
+			if !cmd.Flags().Changed("latency") {
+				job.Latency = -1
+			}
 			runs, err := cmd.Flags().GetInt("runs")
 			if err != nil || cmd.Flags().Changed("timeout") {
 				return err
@@ -62,6 +68,11 @@ effect. The default --timeout is 10 minutes, plus 5 for each million records, pe
 	flags.StringVar(&job.Order, "order", "file", "order of the records in training: file or shuffled")
 	flags.StringVar(&job.Until, "until", "deploy", "last `step`: split, train, evaluate, export or deploy; train and evaluate omit the next day")
 	flags.Float64Var(&job.Holdout, "holdout", 0, "test on this random `fraction` of the records instead of a separate file; skips the peers")
+	flags.IntVar(&job.TestRecords, "test-records", 0, "number of records in the test file (default: a seventh of --records, at most 100,000)")
+	flags.Float64Var(&job.NextDay, "next-day", 0.005, "size of the next day, as a `fraction` of --records; 0.2 adds about 15% of new embedding rows")
+	flags.Float64Var(&job.Downsample, "downsample", 1, "train on this `fraction` of the records without a click; below 1, it skips the peers")
+	flags.BoolVar(&job.Compare, "compare", false, "compare the next day's model with the first before the export")
+	flags.DurationVar(&job.Latency, "latency", 0, "use an S3 bucket in memory that delays each request this long, such as 30ms or 0s (default: a directory)")
 	flags.IntVar(&job.Nodes, "nodes", 1, "number of nodes, each with its own cache")
 	flags.StringVar(&job.ServerMemory, "server-memory", "3GiB", "memory of each parameter server; 'auto' sets no 'resources' at all")
 	flags.BoolVar(&job.Separate, "separate", false, "train with two workers and two parameter servers instead of the default layout")
