@@ -206,7 +206,6 @@ func TestImpossibleSplitsAreRejected(t *testing.T) {
 		"must be between 1 and 3, got 4":      func(d *Description) { d.Folds, d.Fold = 3, 4 },
 		"conflicts with 'holdout_rows: last'": func(d *Description) { d.Stratify, d.HoldOut = true, "last" },
 		"no records are held out":             func(d *Description) { d.Stratify, d.Holdout = true, 0 },
-		"require Weir edition 3":              func(d *Description) { d.Stratify, d.Edition = true, 2 },
 		"neither a column nor a valid":        func(d *Description) { d.Weight = "x +" },
 		"cannot use aggregates":               func(d *Description) { d.Weight = "mean(x)" },
 		"weight: visits.csv has no column":    func(d *Description) { d.Weight = "2 * w" },

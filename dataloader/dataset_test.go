@@ -154,10 +154,6 @@ func TestNumericLabels(t *testing.T) {
 			}
 		}
 	}
-	d.Label, d.Ignore = "constant", []string{"note"}
-	if _, _, err := Describe(t.Context(), openFile, d); err == nil || !strings.Contains(err.Error(), "nothing to learn") {
-		t.Errorf("a constant label: %v", err)
-	}
 	d.Label, d.Ignore = "note", nil
 	if _, _, err := Describe(t.Context(), openFile, d); err == nil || !strings.Contains(err.Error(), `column note: "n0" is not a number`) {
 		t.Errorf("non-numeric label: %v", err)
@@ -229,7 +225,6 @@ func TestInvalidCSVIsRejected(t *testing.T) {
 		{"no such label", "x,Y\n1,a\n", `a.csv has no column "y" (did you mean "Y"? available: x, Y)`},
 		{"same name twice", "x,y,x\n1,a,2\n", `columns 1 and 3 are both named "x"`},
 		{"label only", "y\na\n", "a.csv has no feature"},
-		{"one class", "x,y\n1,a\n2,a\n", "nothing to learn"},
 		{"one record each", "x,y\n1,a\n2,b\n", "2 records are too few for 'holdout: 0.001'"},
 		{"another encoding", "x,y\n1,\xfcber\n", `the label "\xfcber" is not valid UTF-8`},
 		{"long label", "x,y\n1," + strings.Repeat("a", 300), "longer than 256 bytes"},

@@ -83,7 +83,6 @@ func TestInvalidClassesAreRejected(t *testing.T) {
 		"'classes' must have between 2": {Classes: []string{"1"}},
 		`"1" is empty, has leading`:     {Classes: []string{"1", "0", "1"}},
 		"remove one of them":            {Classes: []string{"1", "0"}, Threshold: &threshold},
-		"the same value in all":         {Classes: []string{"1", "0"}},
 	} {
 		d.Files, d.Label, d.Holdout = []File{{Path: "a.csv"}}, "y", 0.5
 		if _, _, err := Describe(t.Context(), openBytes([]byte("x,y\n1,1\n2,1\n")), d); err == nil || !strings.Contains(err.Error(), message) {

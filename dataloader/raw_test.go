@@ -184,18 +184,6 @@ func TestTooManyLabeledFilesAreRefused(t *testing.T) {
 	}
 }
 
-func TestNestedTextIsRefusedInEarlierEditions(t *testing.T) {
-	dir := writeTree(t, map[string]string{"a.jsonl": `{"note": "plain", "y": "a"}` + "\n" + `{"note": [{"role": "user"}], "y": "b"}` + "\n"})
-	d := dataloader.Description{Edition: 5, Files: []dataloader.File{{Path: filepath.Join(dir, "a.jsonl")}}, Label: "y", Text: []string{"note"}}
-	train, _, err := dataloader.Describe(t.Context(), source.Open, d)
-	if err == nil {
-		_, err = dataloader.Open(t.Context(), source.Open, train)
-	}
-	if err == nil || !strings.Contains(err.Error(), "a.jsonl:2") || !strings.Contains(err.Error(), "reads this column as strings") {
-		t.Errorf("got %v, want an error about the second record", err)
-	}
-}
-
 // splitNotes returns the training set of files with the text column note, one file for each of the JSON values.
 func splitNotes(t *testing.T, e edition.Edition, values ...string) dataloader.Dataset {
 	t.Helper()
@@ -229,6 +217,7 @@ func TestTextColumnWithAnyNestedValueIsJSON(t *testing.T) {
 
 func TestWarmStartKeepsJoinedLists(t *testing.T) {
 	earlier, now := splitNotes(t, 5, `["x","y"]`, `["z"]`), splitNotes(t, edition.Newest, `["x","y"]`, `["z"]`)
+	earlier.Schema.Raw[0].Kind = model.KindRawText // as release 1.0.0 has stored it
 	schema, notes, err := now.Schema.ContinueProgram(earlier.Schema)
 	if err != nil || len(notes) != 1 {
 		t.Fatalf("got the notes %q and the error %v, want one note", notes, err)

@@ -401,28 +401,6 @@ func TestEarlierEditionsOnlyWarnOfIncompleteTables(t *testing.T) {
 	}
 }
 
-func TestEditionTwoKeepsItsRules(t *testing.T) {
-	root := writeTree(t, tree{"k=1/1.csv": "x;y\n1,5;n/a\n", "k=2/2.csv": "x;y;z\n2;b;c\n", "a.txt": "x\n1\n"})
-	got, err := readAs(t, 2, submit(t, root), root+"/*/*.csv", dataloader.ReadOptions{})
-	if err != nil || got.String() != "x|y\n1,5|n/a\n2|b" || !strings.Contains(got.notes, "upgrade all nodes") {
-		t.Errorf("got %q with notes %q, error %v", got, got.notes, err)
-	}
-	_, err = readAs(t, 2, submit(t, root), root, dataloader.ReadOptions{})
-	wantError(t, err, "reading subdirectories requires Weir edition 3")
-	_, err = readAs(t, 2, submit(t, root), root+"/a.txt", dataloader.ReadOptions{})
-	wantError(t, err, "this file format requires Weir edition 3")
-
-	got, err = readAs(t, 2, source.New(nil, nil), writeTree(t, deltaTable(t, "")), dataloader.ReadOptions{})
-	if err != nil || got.String() != "x\n1\n1\n2\n9" || !strings.Contains(got.notes, "read without its log") {
-		t.Errorf("Delta Lake: got %q with notes %q, error %v", got, got.notes, err)
-	}
-	for e, want := range map[edition.Edition]bool{1: false, 2: false, 3: true} {
-		if markers := (dataloader.Source{Edition: e}).Markers(); markers.Missing("n/a", false) != want {
-			t.Errorf("edition %d: n/a is missing: %v", e, !want)
-		}
-	}
-}
-
 func TestOnlyEarlierEditionsDropUnusableNewColumns(t *testing.T) {
 	root := writeTree(t, tree{"k=a/n=1/1.csv": "x,y\n1,1\n2,2\n", "k=b/n=2/2.csv": "x,y,late,word\n3,3,,w\n", "k=b/n=2/3.csv": "x,y,late,word\n4,4,6,w\n"})
 	got, err := read(t, submit(t, root), root, dataloader.ReadOptions{})

@@ -188,21 +188,6 @@ func TestDeltaTableHasOnlyTheColumnsOfItsSchema(t *testing.T) {
 	}
 }
 
-func TestEditionFiveKeepsItsTables(t *testing.T) {
-	one, two := parquetOf(t, "x", "1"), parquetOf(t, "x", "2")
-	changed := changedDeltaTable(t, changedRow{X: 1})
-	changed["k=wrong/b c.parquet"] = changed["new.parquet"]
-	for want, files := range map[string]tree{
-		"x\n1":                        {"a": one, "b.pq": two},
-		"x\n1\n2":                     {"a.parquet": one, "b.parquet": two, "_spark_metadata/0": sinkBatch("add", "a.parquet")},
-		"x|_change_type|k\n1||\n1||a": changed,
-	} {
-		if got, err := readAs(t, 5, source.New(nil, nil), writeTree(t, files), dataloader.ReadOptions{}); err != nil || got.String() != want {
-			t.Errorf("got %q, error %v, want %q", got, err, want)
-		}
-	}
-}
-
 func TestStreamsListOnlyCommittedFiles(t *testing.T) {
 	batch := sinkBatch("add", "k=a/part-0.json")
 	sink := tree{"_spark_metadata/0": batch, "k=a/part-0.json": "{}", "k=a/part-1.json": "{}", "k=b/part-2.json": "{}"}

@@ -22,6 +22,7 @@ func TestRunsThatContinueANameTakeTurns(t *testing.T) {
 	withAdsTeam(t, func(t *testing.T, a *adsTeam, data logs) {
 		a.alias = "latest"
 		data.deliver(1, 2, 3)
+		orFatal(a.api.DrainNode(t.Context(), &weirv1.DrainNodeRequest{Node: "n1"}))(t) // The first run must not end yet.
 		runs := []*weirv1.Run{a.start(data.partition(1)), a.start(data.partition(2)), a.start(data.partition(3))}
 		turns := orFatal(a.api.ListQueue(t.Context(), &weirv1.ListQueueRequest{}))(t).Turns
 		if len(turns) != 2 || turns[0].Run != 2 || turns[0].Reason != "run 1 continues clicks@latest first" {
@@ -30,6 +31,7 @@ func TestRunsThatContinueANameTakeTurns(t *testing.T) {
 		if explanation := orFatal(a.api.ExplainRun(t.Context(), &weirv1.ExplainRunRequest{Run: "3"}))(t); !strings.Contains(explanation.Sentence, "run 1 continues") {
 			t.Errorf("run 3 is explained by %q", explanation.Sentence)
 		}
+		orFatal(a.api.UndrainNode(t.Context(), &weirv1.UndrainNodeRequest{Node: "n1"}))(t)
 		for _, run := range runs {
 			a.succeed(run)
 		}

@@ -37,6 +37,10 @@ func TestExampleFromFileToPrediction(t *testing.T) {
 				t.Fatal(err)
 			}
 			response := c.predict(endpoint, "digits")
+			for deadline := time.Now().Add(time.Second); response.Version != fmt.Sprint(version) && time.Now().Before(deadline); {
+				time.Sleep(time.Millisecond) // The gateway's routing table follows the state.
+				response = c.predict(endpoint, "digits")
+			}
 			if response.Version != fmt.Sprint(version) || len(response.Outputs) == 0 {
 				t.Errorf("version %d returned %+v", version, response)
 			}

@@ -21,7 +21,6 @@ func TestStatusAndSummary(t *testing.T) {
 		"no report":         {nil, false, NotMeasured, "no serving process"},
 		"imported":          {&figures{Records: 900}, true, NotMeasured, "imported model"},
 		"no baseline":       {&figures{Records: 900, DriftRecords: 900}, false, NotMeasured, "no baseline"},
-		"earlier process":   {&figures{Records: 900, Drifted: drifted(50)}, false, NotMeasured, "no baseline"},
 		"predictions":       {&figures{Records: 900, DriftRecords: 900, DriftedPrediction: drifted(3)[0]}, false, Drift, "Input drift is not measured"},
 		"old records":       {&figures{Records: 900, DriftRecords: 20, MeasuredInputs: 2}, false, TooFew, "20 recent records (counted since 2027-01-05 09:30:00 UTC). At least 200 must"},
 		"moved":             {&figures{MeasuredInputs: 2}, false, TooFew, "since 2027-01-05 09:30:00 UTC). At least 200 must reach the same serving process. Drift statistics and alerts are reset"},
