@@ -52,6 +52,14 @@ func TestRunningAveragesReplaceBatchStatistics(t *testing.T) {
 	for i := numTrainable; i < len(params); i++ {
 		params[i] -= grad[i] / float32(b.Rows)
 	}
+	for _, tensor := range m.Tensors() {
+		if strings.HasSuffix(tensor.Name, "variance") { // Undo Bessel's correction.
+			variance := params[tensor.Offset:][:tensor.Shape[0]]
+			for i := range variance {
+				variance[i] *= float32(b.Rows-1) / float32(b.Rows)
+			}
+		}
+	}
 	if got, _, _ := m.Score(ws, params, b); math.Abs(got-want) > 1e-4*want {
 		t.Errorf("got loss %v with running averages, want %v as with batch statistics", got, want)
 	}

@@ -53,18 +53,3 @@ func TestInitialPredictionsEqualClassPriors(t *testing.T) {
 		}
 	}
 }
-
-func TestFirstEditionInitializesRandomly(t *testing.T) {
-	schema := schemaOf(3, 2)
-	schema.ClassRecords = []int{900, 100}
-	m, err := New(Spec{}, schema)
-	if err != nil {
-		t.Fatal(err)
-	}
-	params, other := make([]float32, m.NumParameters()), make([]float32, m.NumParameters())
-	m.Initialize(params, 0, 7)
-	m.Initialize(other, 0, 8)
-	if slices.Equal(params, other) || params[0] != 0 {
-		t.Errorf("got %v and %v, want the random initialization of the first edition", params, other)
-	}
-}

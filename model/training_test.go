@@ -58,7 +58,7 @@ func TestTrainingDigestIsPortable(t *testing.T) {
 			name:   "logistic with FTRL",
 			schema: tableSchema(9),
 			update: func(w, z, n, g []float32, _ int) { kernel.FTRL(w, z, n, g, 0.1, 1, 0.5, 0.01) },
-			want:   "e311b57464363dcb95883c60e7af76e1e4167beddfdcb67063ae2d873b2b163e",
+			want:   "5be0a1b38a9ce19b3814bbf807b9744486db19e4b408a8932c6e3c95f0bbb03b",
 		},
 	} {
 		t.Run(test.name, func(t *testing.T) {

@@ -132,10 +132,11 @@ func TestOneOutlierIsNoDrift(t *testing.T) {
 	}
 }
 
-func TestOldEditionsHaveNoDriftBaseline(t *testing.T) {
+func TestModelWithoutABaselineReportsNoDrift(t *testing.T) {
 	l := orderModel(t, 2)
+	l.schema.Baseline = nil
 	report := monitorOrders(l, nil, func(_ int, o *order) float32 { o.items *= 100; return 12 })
-	if l.schema.Baseline != nil || report.Measured != 0 || len(report.DriftedInputs) > 0 || report.MeasuredOutputs || report.PredictionDrift > 0 {
+	if report.Measured != 0 || len(report.DriftedInputs) > 0 || report.MeasuredOutputs || report.PredictionDrift > 0 {
 		t.Errorf("baseline %v, report %+v", l.schema.Baseline, report)
 	}
 }

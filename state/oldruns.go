@@ -12,20 +12,24 @@ import (
 // exactEdition is the oldest edition whose results the nodes of log format 12 reproduce. A later format needs its own value.
 const exactEdition edition.Edition = 8
 
-// markOldRun marks the steps of a run of an older edition as not exact when they compute. before has their earlier states,
-// since the first entry after an upgrade may already end a step.
-func (c change) markOldRun(run *weirv1.Run, before []weirv1.StepState) {
+// oldRunMark returns Run.not_exact for a run of an older edition that has computed since the upgrade, or "". before has the
+// earlier states of its steps, since the first entry after an upgrade may already end one.
+//
+// The steps stay unmarked, because a marked script would not start over after a restore that loses state.
+func (c change) oldRunMark(run *weirv1.Run, before []weirv1.StepState) string {
 	e := max(edition.Edition(run.Edition), edition.First)
 	if !c.Has(rules.Chains) || e >= exactEdition {
-		return
+		return ""
 	}
+	hasComputed := run.NotExact != ""
 	for i, step := range run.Steps {
 		isRunning := step.State == weirv1.StepState_STEP_STATE_RUNNING || before[i] == weirv1.StepState_STEP_STATE_RUNNING
-		if isRunning && step.NotExact == nil && followsEdition(step) {
-			message := fmt.Sprintf("the run has edition %d, but this release computes it by the rules of edition %d", e, exactEdition)
-			step.NotExact = &weirv1.NotExact{Message: message}
-		}
+		hasComputed = hasComputed || (isRunning && followsEdition(step))
 	}
+	if !hasComputed {
+		return ""
+	}
+	return fmt.Sprintf("it has edition %d, but this release computes it by the rules of edition %d", e, exactEdition)
 }
 
 // followsEdition reports whether Weir's rules determine the result of a step. Those of a plain command are the user's.

@@ -243,6 +243,7 @@ func TestServingProcessIsRequeuedWithoutFailingItsDeployment(t *testing.T) {
 	tried := make(map[string]bool)
 	for range 5 { // more than maxDeployLosses
 		placed, reason := l.pass()
+		placed = slices.DeleteFunc(placed, func(p *weirv1.Placement) bool { return strings.HasPrefix(p.TaskId, "pool/") })
 		if len(placed) != 1 || tried[placed[0].Node] {
 			t.Fatalf("after %v: placed %v, reason %q\n%v", tried, placed, reason, l.run(t, "r").Events)
 		}

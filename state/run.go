@@ -216,8 +216,7 @@ func (c change) update(run *weirv1.Run, f func() error) error {
 	c.compareSettings(run)
 	c.compareRecords(run)
 	releaseOutputs(run)
-	c.markOldRun(run, stepsBefore)
-	run.NotExact = exact.OfRun(run)
+	run.NotExact = cmp.Or(exact.OfRun(run), c.oldRunMark(run, stepsBefore))
 	emitRunEvent := func() {
 		switch {
 		case run.State == runBefore:

@@ -29,7 +29,7 @@ func resumeAuditedGang(t *testing.T, change func(*weirv1.Run)) auditedGang {
 	g.mustApply(t, putDestination("chat"))
 	submission := submit("A", scriptStep("{}"))
 	run := submission.GetSubmit()
-	run.LogFormat, run.Edition = uint32(rules.Audits), uint32(rules.AuditsEdition)
+	run.LogFormat, run.Edition = uint32(rules.Audits), uint32(edition.Released)
 	run.Steps[0].MaxRestarts = 5
 	change(run)
 	g.mustApply(t, submission)
@@ -198,7 +198,7 @@ func TestDrainWaitsForTheLastCheckpointOfAScript(t *testing.T) {
 	restarts := g.step().Restarts
 	g.mustApply(t, drainEntry("n1", g.now))
 	spare := nodeJoined("n2")
-	spare.GetNodeJoined().Edition = uint32(rules.AuditsEdition)
+	spare.GetNodeJoined().Edition = uint32(edition.Released)
 	g.mustApply(t, spare)
 	evicted, _ := g.Stranded(g.now.Add(time.Second))
 	for _, status := range evicted {

@@ -12,11 +12,10 @@ func TestCheckRevision(t *testing.T) {
 		settings Settings
 		want     string
 	}{
-		"no change":          {Settings{After: before, Edition: 7}, "false <nil>"},
-		"code":               {Settings{After: before, Edition: 7, HasNewCode: true}, "true <nil>"},
-		"an argument":        {Settings{After: `{"command":["train","5"]}`, Edition: 7}, "true <nil>"},
-		"the size":           {Settings{After: `{"command":["train"],"processes":2}`, Edition: 7}, "changing 'processes'"},
-		"an earlier release": {Settings{After: before, Edition: 6, HasNewCode: true}, "earlier release"},
+		"no change":   {Settings{After: before}, "false <nil>"},
+		"code":        {Settings{After: before, HasNewCode: true}, "true <nil>"},
+		"an argument": {Settings{After: `{"command":["train","5"]}`}, "true <nil>"},
+		"the size":    {Settings{After: `{"command":["train"],"processes":2}`}, "changing 'processes'"},
 	} {
 		c.settings.Before = before
 		if got := fmt.Sprintln(checkRevision(c.settings)); !strings.Contains(got, c.want) {

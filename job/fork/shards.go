@@ -11,10 +11,13 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
+// reshardingEdition is the first edition whose runs keep their steps in a retry with other shards. The replicated state decides
+// that, so it is final.
+const reshardingEdition edition.Edition = 6
+
 // sharding holds the facts that decide whether a job would have computed the same steps with other shards (G1).
 type sharding struct {
 	model.Parallel
-	edition  edition.Edition
 	codec    string
 	isModule bool
 	clipNorm float64
@@ -23,7 +26,7 @@ type sharding struct {
 
 func shardingOf(c *workflow.TrainConfig) sharding {
 	return sharding{
-		Parallel: c.ModelParallel, edition: c.Data.Schema.Edition, codec: c.Codec, isModule: c.Model.Program != nil,
+		Parallel: c.ModelParallel, codec: c.Codec, isModule: c.Model.Program != nil,
 		clipNorm: c.ClipNorm, history: c.Fork,
 	}
 }
@@ -41,7 +44,10 @@ func canReshard(e edition.Edition, settings string, parallel json.RawMessage) bo
 	if json.Unmarshal([]byte(settings), &job) != nil || json.Unmarshal(parallel, &next) != nil {
 		return false
 	}
-	s := sharding{Parallel: job.Parallel, edition: e, codec: job.Codec, isModule: job.Model.Class != "", clipNorm: job.ClipNorm, history: job.Fork}
+	if !e.Has(reshardingEdition) {
+		return withDefaults(job.Parallel) == withDefaults(next)
+	}
+	s := sharding{Parallel: job.Parallel, codec: job.Codec, isModule: job.Model.Class != "", clipNorm: job.ClipNorm, history: job.Fork}
 	return s.checkChange(next) == nil
 }
 

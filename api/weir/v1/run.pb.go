@@ -4392,8 +4392,8 @@ type Run struct {
 	Fork *Fork `protobuf:"bytes,1200,opt,name=fork,proto3" json:"fork,omitempty"`
 	// The GPUs on which a process of the run had a hardware error, the latest last. Since log format 9.
 	ExcludedGpus []*ExcludedGpu `protobuf:"bytes,1870,rep,name=excluded_gpus,json=excludedGpus,proto3" json:"excluded_gpus,omitempty"`
-	// Why the result may differ from that of an uninterrupted run: the first Step.not_exact, with the name of its step.
-	// Empty if no step has one. Since log format 10.
+	// Why the result may differ from that of an uninterrupted run: the first Step.not_exact, with the name of its step,
+	// or that its edition is older than those that this release reproduces. Empty otherwise. Since log format 10.
 	NotExact string `protobuf:"bytes,1900,opt,name=not_exact,json=notExact,proto3" json:"not_exact,omitempty"`
 	// The outputs from before a retry, until the run succeeds again. Since log format 10.
 	EarlierOutputs map[string]string `protobuf:"bytes,2204,rep,name=earlier_outputs,json=earlierOutputs,proto3" json:"earlier_outputs,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
