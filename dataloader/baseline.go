@@ -14,7 +14,7 @@ type baselineSample struct {
 	// categories holds the indexes of the sampled categories: for each column, the first category that reads only that
 	// column and has one value per record. It is nil before the first block.
 	categories []int
-	starts     []int // offset of each category's keys for the current record
+	starts     []int // offset of each category's keys for the current record, if there are lists
 }
 
 // sampleBaseline adds a block of training records.
@@ -28,15 +28,11 @@ func (s *splitter) sampleBaseline(b *tabular.Block) {
 	}
 	width := len(b.Features) / b.Rows
 	numSampled := min(len(s.features), drift.MaxNumbers)
-	next := 0
+	numCounts, next := len(b.Counts)/b.Rows, 0
 	for row := range b.Rows {
-		for i := range sample.starts {
+		for i, count := range b.Counts[row*numCounts : (row+1)*numCounts] {
 			sample.starts[i] = next
-			if len(b.Counts) == 0 {
-				next++
-			} else {
-				next += int(b.Counts[row*len(sample.starts)+i])
-			}
+			next += int(count)
 		}
 		record := b.Features[row*width : (row+1)*width]
 		label := record[len(s.features):] // empty unless the label is a number
@@ -47,7 +43,11 @@ func (s *splitter) sampleBaseline(b *tabular.Block) {
 		copy(numbers, record[:numSampled])
 		copy(numbers[numSampled:], label)
 		for i, category := range sample.categories {
-			keys[i] = b.Keys[sample.starts[category]]
+			if numCounts > 0 {
+				keys[i] = b.Keys[sample.starts[category]]
+			} else {
+				keys[i] = b.Keys[row*len(s.categories)+category]
+			}
 		}
 	}
 }

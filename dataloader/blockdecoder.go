@@ -237,6 +237,7 @@ type lineDecoder struct {
 type lineParser struct {
 	reader  *csv.Reader
 	blocks  tabular.BlockReader
+	columns *tabular.ColumnBatch // nil if a category is a list; the reader then decodes each record
 	encoder *block.Encoder
 	summary *fileSummary
 	records tabular.Block
@@ -328,6 +329,9 @@ func (d *lineDecoder) takeParser(ctx context.Context) (*lineParser, error) {
 		d.cache.threads.release()
 		return nil, err
 	}
+	if l := parser.reader.Columns(); !l.Categories.HasLists() {
+		parser.columns = l.DeferCategories()
+	}
 	d.all = append(d.all, parser)
 	return parser, nil
 }
@@ -342,6 +346,12 @@ func (p *lineParser) parse(chunk string, lines int) (labels []string, err error)
 	}
 	if !errors.Is(err, io.EOF) || p.encoder.Len() != lines {
 		return nil, csv.ErrIrregular
+	}
+	if p.columns != nil {
+		if p.columns.Decode() != nil {
+			return nil, csv.ErrIrregular
+		}
+		p.encoder.AddColumns(p.columns)
 	}
 	p.content, labels = p.encoder.Encode(p.content[:0])
 	p.largest = max(p.largest, len(p.content))

@@ -47,7 +47,7 @@ const listValues = 64
 
 // blockRecords returns the number of records in a block, a power of two. It does not depend on the format of the files.
 func blockRecords(features int, categories []model.Category) int {
-	return 1 << min(bits.Len64(uint64(blockBytes/assumedRecordBytes(features, categories))), 16)
+	return min(1<<bits.Len64(uint64(blockBytes/assumedRecordBytes(features, categories))), tabular.MaxBatchRecords)
 }
 
 func assumedRecordBytes(features int, categories []model.Category) int64 {
@@ -101,7 +101,7 @@ func (d *Decoding) parse(e edition.Edition) (*decoder, error) {
 	if err != nil {
 		return nil, err
 	}
-	if d.BlockRecords < 1 {
+	if d.BlockRecords < 1 || d.BlockRecords > tabular.MaxBatchRecords {
 		return nil, errors.New("dataset: invalid number of records per block")
 	}
 	shape := block.Shape{Numbers: len(d.Numbers), HasLabel: d.Label != "", HasWeight: d.Weight != "", HasGroup: d.Group != ""}

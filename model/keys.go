@@ -19,12 +19,13 @@ import (
 // The caller sets the columns of a record and then appends its keys. An unchanged column need not be set again, and the
 // values of a field can be cached with Values and Restore to avoid parsing it again.
 type Keys struct {
-	columns    []keyColumn // the columns that categories read, in order of first use
-	categories []boundCategory
-	markers    Markers
-	weighted   []weightedList // for Check
-	hasGaps    bool           // a term keeps gaps
-	times      []*uint64      // the values of the secondsTerm of each elapsed category
+	columns     []keyColumn // the columns that categories read, in order of first use
+	categories  []boundCategory
+	markers     Markers
+	weighted    []weightedList // for Check
+	hasGaps     bool           // a term keeps gaps
+	times       []*uint64      // the values of the secondsTerm of each elapsed category
+	timeColumns []int          // parallel to times: the index in columns
 }
 
 // weightedList is a category with weights.
@@ -54,8 +55,9 @@ type keyColumn struct {
 
 // boundCategory points to the current values of a category's terms.
 type boundCategory struct {
-	salt  uint64
-	terms []*uint64
+	salt    uint64
+	terms   []*uint64
+	columns []int // the distinct indexes in Keys.columns that the terms read
 	// A list term reads the element field, which Append sets to each value of the list in turn.
 	list    *[]uint64 // nil if no term is a list
 	element *uint64
@@ -111,7 +113,8 @@ func BindCategories(categories []Category, column func(name string) (int, error)
 		k.categories = append(k.categories, k.bind(c))
 		k.hasGaps = k.hasGaps || slices.ContainsFunc(c.Terms, Term.KeepsGaps)
 		if c.IsElapsed() {
-			k.times = append(k.times, k.bind(Category{Terms: []Term{c.Terms[0].secondsTerm()}}).terms[0])
+			seconds := k.bind(Category{Terms: []Term{c.Terms[0].secondsTerm()}})
+			k.times, k.timeColumns = append(k.times, seconds.terms[0]), append(k.timeColumns, seconds.columns[0])
 		}
 		if c.IsWeighted() {
 			place, _ := column(c.Terms[len(c.Terms)-1].Column) // It has succeeded above.
@@ -156,8 +159,13 @@ func (k *Keys) bind(c Category) boundCategory {
 		for i := range k.columns {
 			column := &k.columns[i]
 			j := column.find(&term)
+			if j < 0 {
+				continue
+			}
+			if !slices.Contains(b.columns, i) {
+				b.columns = append(b.columns, i)
+			}
 			switch {
-			case j < 0:
 			case term.Function == weightFunction:
 				b.weights = &column.lists[j]
 			case term.IsList():

@@ -25,11 +25,17 @@ type Encoder struct {
 	records tabular.Block // without keys, counts and list weights
 	columns []column      // by category
 	slots   []uint16      // hash table of a dictionary: an index plus 1, or 0
+	uses    []uint32      // parallel to the keys of a column
+	// The spare buffers take the results of expand.
+	spareKeys    []uint64
+	spareIndices []uint16
 }
 
 // column holds the keys of one category.
 type column struct {
-	keys       []uint64
+	keys []uint64
+	// byRecord has the position in keys of each record's key. It is nil if keys has one entry for each cell.
+	byRecord   []uint16
 	ends       []uint32  // nil unless the category is a list; starts with 0
 	weights    []float32 // parallel to keys, for a list with weights
 	dictionary []uint64  // empty if the cells are keys
@@ -60,7 +66,7 @@ func (e *Encoder) Classify(label string) int32 {
 // Len returns the number of records since the last call of Encode.
 func (e *Encoder) Len() int { return e.records.Rows }
 
-// Add adds the records [first, end) of b.
+// Add adds the records [first, end) of b. If their categories are deferred, AddColumns must precede Encode.
 func (e *Encoder) Add(b *tabular.Block, first, end int) {
 	r := &e.records
 	r.Rows += end - first
@@ -73,11 +79,23 @@ func (e *Encoder) Add(b *tabular.Block, first, end int) {
 		e.addLists(b, first, end)
 		return
 	}
+	if len(b.Keys) == 0 {
+		return
+	}
 	for i := range e.columns {
 		c := &e.columns[i]
 		for at := first*len(e.columns) + i; at < end*len(e.columns); at += len(e.columns) {
 			c.keys = append(c.keys, b.Keys[at])
 		}
+	}
+}
+
+// AddColumns adds the keys and times of all collected records, which the batch has decoded.
+func (e *Encoder) AddColumns(batch *tabular.ColumnBatch) {
+	e.records.Times = batch.AppendTimes(e.records.Times)
+	for i := range e.columns {
+		c := &e.columns[i]
+		c.keys, c.byRecord = batch.AppendKeys(c.keys, i)
 	}
 }
 
@@ -115,8 +133,9 @@ func (e *Encoder) Encode(dst []byte) (content []byte, labels []string) {
 	}
 	for i := range e.columns {
 		c := &e.columns[i]
-		e.Keys.addAll(i, c.keys)
+		e.Keys.addAll(i, c.keys, e.countUses(c))
 		e.buildDictionary(c)
+		e.expand(c)
 		dst = append(appendCounts(dst, len(c.dictionary)), raw.Bytes(c.dictionary)...)
 	}
 	for i := range e.columns {
@@ -155,13 +174,48 @@ func (e *Encoder) renumberLabels() (labels []string) {
 	return labels
 }
 
+// countUses returns the number of cells for each of the keys of a column, or nil if that is always 1.
+func (e *Encoder) countUses(c *column) []uint32 {
+	if c.byRecord == nil {
+		return nil
+	}
+	e.uses = sparse.Resize(e.uses, len(c.keys))
+	uses := e.uses
+	clear(uses)
+	for _, position := range c.byRecord {
+		uses[position]++
+	}
+	return uses
+}
+
+// expand gives each record of a column its own index, or its own key if there is no dictionary.
+func (e *Encoder) expand(c *column) {
+	switch {
+	case c.byRecord == nil:
+	case len(c.dictionary) == 0:
+		c.keys, e.spareKeys = gather(e.spareKeys, c.keys, c.byRecord), c.keys
+	default:
+		c.indices, e.spareIndices = gather(e.spareIndices, c.indices, c.byRecord), c.indices
+	}
+	c.byRecord = nil
+}
+
+// gather returns the values at the given positions. It reuses dst.
+func gather[T any](dst, values []T, positions []uint16) []T {
+	dst = sparse.Resize(dst, len(positions))
+	for i, position := range positions {
+		dst[i] = values[position]
+	}
+	return dst
+}
+
 // maxDictionary is the most keys that cells of 2 bytes refer to.
 const maxDictionary = 1 << 15
 
 // buildDictionary sets the dictionary and the indices of a column. It leaves the dictionary empty if more than half of the
-// keys are distinct: it would then save little space, and cost a reader a cache miss for most records.
+// cells are distinct: it would then save little space, and cost a reader a cache miss for most records.
 func (e *Encoder) buildDictionary(c *column) {
-	limit := min(len(c.keys)/2, maxDictionary)
+	limit := min(max(len(c.keys), len(c.byRecord))/2, maxDictionary)
 	width := bits.Len(uint(limit)) + 1
 	e.slots = sparse.Resize(e.slots, 1<<width)
 	clear(e.slots)

@@ -23,13 +23,19 @@ type CategoryKey struct {
 
 func (s *KeySample) limit() uint64 { return math.MaxUint64 >> s.ZeroBits }
 
-func (s *KeySample) addAll(category int, keys []uint64) {
+// addAll adds keys with their numbers of uses, which are nil if each is used once.
+func (s *KeySample) addAll(category int, keys []uint64, uses []uint32) {
 	limit := s.limit()
-	for _, key := range keys {
-		if key <= limit {
-			s.add(CategoryKey{category, key}, 1)
-			limit = s.limit()
+	for i, key := range keys {
+		if key > limit {
+			continue
 		}
+		n := 1
+		if uses != nil {
+			n = int(uses[i])
+		}
+		s.add(CategoryKey{category, key}, n)
+		limit = s.limit()
 	}
 }
 

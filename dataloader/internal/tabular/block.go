@@ -189,7 +189,9 @@ func (r *BlockReader) ReadBlock(b *Block) error {
 			}
 			b.Classes = append(b.Classes, r.class)
 		}
-		b.Keys, b.Times = append(b.Keys, l.Keys...), l.Categories.AppendTimes(b.Times)
+		if l.Deferred == nil {
+			b.Keys, b.Times = append(b.Keys, l.Keys...), l.Categories.AppendTimes(b.Times)
+		}
 		if hasLists {
 			b.Counts = l.Categories.AppendCounts(b.Counts)
 			b.ListWeights = l.Categories.AppendWeights(b.ListWeights)

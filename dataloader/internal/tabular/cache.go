@@ -27,11 +27,11 @@ func NewCache(width int) Cache {
 	return c
 }
 
-// SlotOf returns the slot of a key, by Fibonacci hashing.
-func SlotOf(key uint64) uint64 {
-	const goldenRatio = 0x9e3779b97f4a7c15
-	return key * goldenRatio >> 52
-}
+// goldenRatio is the multiplier of Fibonacci hashing.
+const goldenRatio = 0x9e3779b97f4a7c15
+
+// SlotOf returns the slot of a key.
+func SlotOf(key uint64) uint64 { return key * goldenRatio >> 52 }
 
 // Find returns the words in the value's slot, and whether they belong to that value. On a miss, the caller fills them
 // in and calls Store, or calls Invalidate if that fails. text is nil if the number alone identifies the value.

@@ -52,20 +52,29 @@ func (c *Reader) ReadRecord(dst []float32) (label string, err error) {
 		column := c.Features[invalid]
 		return "", c.Errorf(column, "column %s: %w", c.Header[column], tabular.ErrMissing)
 	}
-	for i := range c.Categories.NumColumns() {
-		column := c.Categories.Place(i)
-		if err := c.SetCategoryCached(i, fields[column]); err != nil {
-			return "", c.Errorf(column, "column %s: %w", c.Header[column], err)
-		}
-	}
-	c.Keys = c.Categories.Append(c.Keys[:0])
-	if c.Label < 0 {
-		return "", nil
+	if err := c.readCategories(fields); err != nil || c.Label < 0 {
+		return "", err
 	}
 	if label, err = c.Class(strings.TrimSpace(fields[c.Label])); err != nil {
 		return "", c.Errorf(c.Label, "column %s: %w", c.Header[c.Label], err)
 	}
 	return label, nil
+}
+
+// readCategories sets c.Keys, or leaves the fields to c.Deferred.
+func (c *Reader) readCategories(fields []string) error {
+	if c.Deferred != nil {
+		c.Deferred.Add(fields)
+		return nil
+	}
+	for i := range c.Categories.NumColumns() {
+		column := c.Categories.Place(i)
+		if err := c.SetCategoryCached(i, fields[column]); err != nil {
+			return c.Errorf(column, "column %s: %w", c.Header[column], err)
+		}
+	}
+	c.Keys = c.Categories.Append(c.Keys[:0])
+	return nil
 }
 
 // ReadStrings implements tabular.RecordReader.

@@ -195,14 +195,20 @@ func (s *scanner) cutField(text string) (field, rest string, more bool) {
 }
 
 // appendFields appends the fields of a line without quotes. Most fields are too short for strings.IndexByte, so it finds all
-// separators in eight bytes at a time.
+// separators in eight bytes at a time, and collects those of 64 bytes in a mask, whose loop has fewer mispredicted branches.
 func appendFields(fields []string, line string, separator byte) []string {
 	const ones, lowBits = 0x0101010101010101, 0x7f7f7f7f7f7f7f7f
+	const gatherHighBits = 0x0002040810204081 // The product has the high bit of each byte in its highest byte.
 	start, i := 0, 0
-	for ; i+8 <= len(line); i += 8 {
-		x := binary.LittleEndian.Uint64([]byte(line[i:i+8])) ^ ones*uint64(separator)
-		for zeros := ^((x&lowBits + lowBits) | x | lowBits); zeros != 0; zeros &= zeros - 1 {
-			end := i + bits.TrailingZeros64(zeros)/8
+	for i+8 <= len(line) {
+		first, mask := i, uint64(0)
+		for last := min(i+64, len(line)) - 8; i <= last; i += 8 {
+			x := binary.LittleEndian.Uint64([]byte(line[i:i+8])) ^ ones*uint64(separator)
+			zeros := ^((x&lowBits + lowBits) | x | lowBits)
+			mask |= zeros * gatherHighBits >> 56 << ((i - first) & 63)
+		}
+		for ; mask != 0; mask &= mask - 1 {
+			end := first + bits.TrailingZeros64(mask)
 			fields, start = append(fields, line[start:end]), end+1
 		}
 	}

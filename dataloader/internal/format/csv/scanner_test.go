@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -188,6 +189,19 @@ func TestUnclosedQuoteInvalidatesOneRecord(t *testing.T) {
 		}
 		if want := strings.Count(content, "\n") - 2; records != want || invalid != 1 {
 			t.Errorf("%s: %d valid and %d invalid records, want %d and 1", name, records, invalid, want)
+		}
+	}
+}
+
+func TestAppendFieldsEqualsSplit(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	for length := range 300 {
+		line := make([]byte, length)
+		for i := range line {
+			line[i] = ",,,-a\x00\xac"[random.IntN(7)]
+		}
+		if got, want := appendFields(nil, string(line), ','), strings.Split(string(line), ","); !slices.Equal(got, want) {
+			t.Fatalf("got %q, want %q", got, want)
 		}
 	}
 }
