@@ -91,11 +91,8 @@ func (s *Selection) DependsOnAllRecords() bool {
 func (d Dataset) assigned(ctx context.Context, open Opener) (Dataset, error) {
 	d = d.located()
 	if d.Selection.Downsamples() && d.Selection.dropped == nil {
-		if !d.loadDropped(ctx) {
-			if err := d.markDropped(ctx, open); err != nil {
-				return d, err
-			}
-			d.saveDropped(ctx)
+		if err := d.markDropped(ctx, open); err != nil {
+			return d, err
 		}
 	}
 	if !d.Selection.DependsOnAllRecords() || d.Selection.sets != nil {

@@ -2,14 +2,13 @@ package dataloader
 
 import (
 	"context"
-	"encoding/binary"
-	"slices"
 
-	"github.com/weir-ml/weir/internal/kernel/raw"
+	"golang.org/x/sync/errgroup"
 )
 
 // The assignments of D10 and D20 take a pass over all records. They are stored beside the blocks, so that a worker need not
-// read more than its own (D25). A failure to store or load one only costs that pass.
+// read more than its own (D25). Those of D20 are stored by file, so that a split of further files reads only those.
+// A failure to store or load one only costs that pass.
 
 // storedAssignment is the place of an assignment in a cache. The zero value stores nothing.
 type storedAssignment struct {
@@ -17,11 +16,12 @@ type storedAssignment struct {
 	key   string
 }
 
-// assignmentOf returns the place of what a selection derives from the dataset's records.
-func (d Dataset) assignmentOf(kind string, s Selection) storedAssignment {
+// storedSets returns the place of Selection.sets.
+func (d Dataset) storedSets() storedAssignment {
+	s := *d.Selection
 	s.Test, s.Validates = false, false
-	s.Excluded = nil
-	inputs := []any{s, d.Schema.Label, d.Schema.Threshold, d.Schema.Classes, d.Schema.Tasks.Names()}
+	s.Excluded, s.Downsample = nil, nil
+	inputs := append([]any{s}, d.labelSettings()...)
 	for _, f := range d.Files {
 		if f.cached == nil {
 			return storedAssignment{}
@@ -31,7 +31,7 @@ func (d Dataset) assignmentOf(kind string, s Selection) storedAssignment {
 	if len(d.Files) == 0 {
 		return storedAssignment{}
 	}
-	return storedAssignment{d.Files[0].cached.decodings[0].cache.Store, digestOf(inputs...) + "/" + kind}
+	return storedAssignment{d.Files[0].cached.decodings[0].cache.Store, digestOf(inputs...) + "/sets"}
 }
 
 // load returns the assignment, or nil unless it has the given size.
@@ -43,7 +43,6 @@ func (a storedAssignment) load(ctx context.Context, size int) []byte {
 	if len(content) != size {
 		return nil
 	}
-	_, _ = a.store.Touch(ctx, a.key)
 	return content
 }
 
@@ -61,31 +60,60 @@ func (d Dataset) fileRecords() (records int) {
 	return records
 }
 
-func (d Dataset) storedSets() storedAssignment {
-	s := *d.Selection
-	s.Downsample = nil
-	return d.assignmentOf("sets", s)
-}
-
 // loadSets sets d.Selection.sets, and reports whether they were stored.
 func (d Dataset) loadSets(ctx context.Context) bool {
-	if sets := d.storedSets().load(ctx, d.fileRecords()); sets != nil {
+	stored := d.storedSets()
+	if sets := stored.load(ctx, d.fileRecords()); sets != nil {
+		_, _ = stored.store.Touch(ctx, stored.key)
 		d.Selection.sets = &sets
 	}
 	return d.Selection.sets != nil
 }
 
-// loadDropped sets d.Selection.dropped, and reports whether it was stored.
-func (d Dataset) loadDropped(ctx context.Context) bool {
-	for word := range slices.Chunk(d.assignmentOf("dropped", *d.Selection).load(ctx, 8*((d.fileRecords()+63)/64)), 8) {
-		d.Selection.dropped = append(d.Selection.dropped, binary.LittleEndian.Uint64(word))
+// storedDropped returns the place of the droppedRecords.bits of a file, whose first record has the given index.
+func (d Dataset) storedDropped(f File, first uint64) storedAssignment {
+	s := d.Selection
+	if s.ByFile {
+		first = 0
 	}
-	return d.Selection.dropped != nil
+	return d.fileAssignmentOf(f, "dropped", s.Seed, s.ByFile, s.Downsample, first)
 }
 
-// saveDropped stores d.Selection.dropped, unless it lacks the records of a skipped file.
-func (d Dataset) saveDropped(ctx context.Context) {
-	if !slices.ContainsFunc(d.Files, File.isSkipped) {
-		d.assignmentOf("dropped", *d.Selection).save(ctx, raw.Bytes(d.Selection.dropped))
+// storedDroppedCount returns the place of File.Dropped. That is stored only if it does not depend on the other files.
+func (d Dataset) storedDroppedCount(f File) storedAssignment {
+	s := d.Selection
+	if !s.ByFile || s.holdsOutLast() || s.DependsOnAllRecords() || f.Skip > 0 {
+		return storedAssignment{}
 	}
+	return d.fileAssignmentOf(f, "count", s)
+}
+
+// fileAssignmentOf returns the place of what the given settings derive from the labels of one file. It expires with the file's blocks.
+func (d Dataset) fileAssignmentOf(f File, kind string, settings ...any) storedAssignment {
+	if f.cached == nil {
+		return storedAssignment{}
+	}
+	decoded := f.cached.decodings[0]
+	return storedAssignment{decoded.cache.Store, decoded.dir + "/" + kind + "-" + digestOf(settings, d.labelSettings())}
+}
+
+// labelSettings returns the settings that determine the class of a record.
+func (d Dataset) labelSettings() []any {
+	return []any{d.Schema.Label, d.Schema.Threshold, d.Schema.Classes, d.Schema.Tasks.Names()}
+}
+
+// loadAll returns the result of load for each place. size returns the size of an assignment, given its index.
+func loadAll(ctx context.Context, places []storedAssignment, size func(i int) int) [][]byte {
+	const maxRequests = 32
+	contents := make([][]byte, len(places))
+	var loading errgroup.Group
+	loading.SetLimit(maxRequests)
+	for i, place := range places {
+		loading.Go(func() error {
+			contents[i] = place.load(ctx, size(i))
+			return nil
+		})
+	}
+	_ = loading.Wait() // No goroutine fails.
+	return contents
 }

@@ -153,10 +153,10 @@ type Selection struct {
 	// Excluded is a bit set of further records to leave out; see Dataset.Excluding.
 	Excluded []byte `json:"excluded,omitempty"`
 
-	sets      *[]subset     // the set of each record; see Dataset.assigned
-	dropped   []uint64      // bit set of the records that downsampling removes; see Dataset.assigned
-	files     []fileKey     // nil without ByFile; see Dataset.located
-	unsampled []recordRange // the records that downsampling does not apply to; see File.sampledFrom
+	sets      *[]subset        // the set of each record; see Dataset.assigned
+	dropped   []droppedRecords // by file; see Dataset.assigned
+	files     []fileKey        // nil without ByFile; see Dataset.located
+	unsampled []recordRange    // the records that downsampling does not apply to; see File.sampledFrom
 }
 
 // subset is one of the sets into which a Selection divides the records.
@@ -190,7 +190,7 @@ func (s *Selection) subsetOf(record uint64) subset {
 		}
 		return (*s.sets)[record]
 	}
-	if s.From > 0 || s.Middle > 0 {
+	if s.holdsOutLast() {
 		switch {
 		case s.From > 0 && record >= s.From:
 			return testSet

@@ -2,10 +2,12 @@ package dataloader
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"sort"
 
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
 	"github.com/weir-ml/weir/internal/edition"
@@ -35,34 +37,68 @@ func (d Dataset) Downsampled(ctx context.Context, open Opener, shares map[string
 		selection = *d.Selection
 	}
 	selection.Downsample, d.Selection = shares, &selection
-	marked, err := d.assigned(ctx, open)
-	if err != nil {
+	d.Files = slices.Clone(d.Files)
+	if err := d.countDropped(ctx, open); err != nil {
 		return d, err
 	}
-	d.Files = slices.Clone(d.Files)
-	first := uint64(0)
-	for i := range d.Files {
-		f := &d.Files[i]
-		var byPart [fileParts]int
-		for row := range f.Records {
-			record := first + uint64(row)
-			if marked.Selection.isDropped(record) && marked.Selection.subsetOf(record) == trainingSet {
-				byPart[row/f.partRecords()]++
-				f.Dropped++
-			}
-		}
-		holdsOutLast := selection.From > 0 || selection.Middle > 0
-		if holdsOutLast && f.Dropped > 0 && d.Schema.Edition.Has(edition.SamplingByFile) {
-			f.DroppedByPart = &byPart
-		}
+	for _, f := range d.Files {
 		d.Records -= f.Dropped
-		first += uint64(f.Records)
 	}
 	if d.Records == 0 {
 		return d, errors.New("downsample: no training record is left; increase the shares")
 	}
 	return d, nil
 }
+
+// countDropped sets Dropped and DroppedByPart in d.Files. It reads only the files whose counts no earlier split has stored.
+func (d Dataset) countDropped(ctx context.Context, open Opener) error {
+	const countBytes = 8
+	places := make([]storedAssignment, len(d.Files))
+	for i, f := range d.Files {
+		places[i] = d.storedDroppedCount(f)
+	}
+	counts := loadAll(ctx, places, func(int) int { return countBytes })
+	uncounted := d
+	uncounted.Files = slices.Clone(d.Files)
+	for i, count := range counts {
+		if count != nil {
+			uncounted.Files[i].Skip = d.Files[i].Records
+		}
+	}
+	marked, err := uncounted.assigned(ctx, open)
+	if err != nil {
+		return err
+	}
+	first := uint64(0)
+	for i, count := range counts {
+		f := &d.Files[i]
+		if count != nil {
+			f.Dropped = int(binary.LittleEndian.Uint64(count))
+		} else {
+			marked.countDroppedIn(f, first)
+			places[i].save(ctx, binary.LittleEndian.AppendUint64(nil, uint64(f.Dropped)))
+		}
+		first += uint64(f.Records)
+	}
+	return nil
+}
+
+// countDroppedIn is countDropped for one file, whose first record has the given index. The dataset must be assigned.
+func (d Dataset) countDroppedIn(f *File, first uint64) {
+	var byPart [fileParts]int
+	for row := range f.Records {
+		record := first + uint64(row)
+		if d.Selection.isDropped(record) && d.Selection.subsetOf(record) == trainingSet {
+			byPart[row/f.partRecords()]++
+			f.Dropped++
+		}
+	}
+	if d.Selection.holdsOutLast() && f.Dropped > 0 && d.Schema.Edition.Has(edition.SamplingByFile) {
+		f.DroppedByPart = &byPart
+	}
+}
+
+func (s *Selection) holdsOutLast() bool { return s.From > 0 || s.Middle > 0 }
 
 // BeforeDownsampling returns the dataset with the records that Downsampled has removed, and with their original weights.
 func (d Dataset) BeforeDownsampling() Dataset {
@@ -161,45 +197,74 @@ func (b *builder) shareOf(block *tabular.Block, row int) float64 {
 	return b.shares[int(label)]
 }
 
-// markDropped reads the labels, and sets d.Selection.dropped. The selection must not be shared.
+// droppedRecords marks the records of a file that downsampling removes.
+type droppedRecords struct {
+	first uint64 // index of the file's first record across all files
+	bits  []byte // a bit for each record; nil if the file is skipped
+}
+
+// markDropped sets d.Selection.dropped. It reads the labels of the files whose marks are not stored. The selection must not be shared.
 func (d Dataset) markDropped(ctx context.Context, open Opener) error {
 	b, err := newBuilder(d)
 	if err != nil {
 		return err
 	}
-	var dropped []uint64
-	record := uint64(0)
-	mark := func(block *tabular.Block) error {
-		for row := range block.Rows {
-			if record%64 == 0 {
-				dropped = append(dropped, 0)
-			}
-			if d.Selection.draw(downsampleStream, record) >= b.shareOf(block, row) {
-				dropped[record/64] |= 1 << (record % 64)
-			}
-			record++
+	places, first := make([]storedAssignment, len(d.Files)), uint64(0)
+	for i, f := range d.Files {
+		if !f.isSkipped() {
+			places[i] = d.storedDropped(f, first)
 		}
-		return nil
+		first += uint64(f.Records)
 	}
+	stored := loadAll(ctx, places, func(i int) int { return (d.Files[i].Records + 7) / 8 })
+	dropped, record := make([]droppedRecords, len(d.Files)), uint64(0)
 	bind := b.binder(&tabular.BadRecords{Allowed: d.BadRecords})
-	for _, f := range d.Files {
-		if f.isSkipped() {
+	for i, f := range d.Files {
+		marks := &dropped[i]
+		marks.first, marks.bits = record, stored[i]
+		if f.isSkipped() || marks.bits != nil {
 			record += uint64(f.Records)
-			dropped = append(dropped, make([]uint64, int((record+63)/64)-len(dropped))...)
 			continue
 		}
-		open, f := withoutContent(open, f)
-		if _, err := scan(ctx, open, f, d.rules(), bind, mark); err != nil {
+		mark := func(block *tabular.Block) error {
+			for row := range block.Rows {
+				marks.add(record, d.Selection.draw(downsampleStream, record) >= b.shareOf(block, row))
+				record++
+			}
+			return nil
+		}
+		open, input := withoutContent(open, f)
+		if _, err := scan(ctx, open, input, d.rules(), bind, mark); err != nil {
 			return err
 		}
+		if record-marks.first != uint64(f.Records) { // The reader reports the mismatch. These marks and all later ones are out of place.
+			clear(places)
+		}
+		places[i].save(ctx, marks.bits)
 	}
 	d.Selection.dropped = dropped
 	return nil
 }
 
+// add adds the mark of the file's next record.
+func (d *droppedRecords) add(record uint64, isDropped bool) {
+	row := record - d.first
+	if row%8 == 0 {
+		d.bits = append(d.bits, 0)
+	}
+	if isDropped {
+		d.bits[row/8] |= 1 << (row % 8)
+	}
+}
+
 // isDropped reports whether downsampling removes a record. It is false until Dataset.assigned has read the labels.
 func (s *Selection) isDropped(record uint64) bool {
-	return record/64 < uint64(len(s.dropped)) && s.dropped[record/64]>>(record%64)&1 != 0 && s.isSampled(record)
+	if len(s.dropped) == 0 {
+		return false
+	}
+	file := s.dropped[sort.Search(len(s.dropped), func(i int) bool { return s.dropped[i].first > record })-1]
+	row := record - file.first
+	return row/8 < uint64(len(file.bits)) && file.bits[row/8]>>(row%8)&1 != 0 && s.isSampled(record)
 }
 
 // reweight divides the weights of a block by the shares of its classes. records has the index of each row across all files.
