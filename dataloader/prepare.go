@@ -160,6 +160,7 @@ func (s *fileSample) read(ctx context.Context, open Opener, f File, hasSiblings 
 			return err
 		}
 		defer in.close()
+		in.hash = nil
 		r, err := in.newReader()
 		if r == nil {
 			return err

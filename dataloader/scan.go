@@ -77,7 +77,7 @@ type input struct {
 	tabular.Rules
 	path   string
 	file   Input
-	hash   hash.Hash
+	hash   hash.Hash // nil if the file will not be verified
 	bytes  int64
 	labels *input // the label file of an IDX image file
 
@@ -108,10 +108,12 @@ func (in *input) close() {
 	}
 }
 
-// Read reads the raw bytes of the file and hashes them.
+// Read reads the raw bytes of the file. It hashes them if the input has a hash.
 func (in *input) Read(p []byte) (int, error) {
 	n, err := in.file.Read(p)
-	in.hash.Write(p[:n])
+	if in.hash != nil {
+		in.hash.Write(p[:n])
+	}
 	in.bytes += int64(n)
 	return n, err
 }

@@ -23,6 +23,9 @@ func normalize(text string, mark byte) (number string, ok bool) {
 	if isDigits(text) {
 		return text, true
 	}
+	if strings.ContainsFunc(text, isLetterOfWord) { // This rejects most identifiers early.
+		return "", false
+	}
 	sign, suffix := "", ""
 	if first, size := utf8.DecodeRuneInString(text); first == '-' || first == '+' || first == '−' {
 		sign, text = strings.Replace(text[:size], "−", "-", 1), text[size:]
@@ -52,6 +55,12 @@ func normalize(text string, mark byte) (number string, ok bool) {
 		return "", false
 	}
 	return sign + intPart + fraction + suffix, true
+}
+
+// isLetterOfWord reports whether r is an ASCII letter that no number has.
+func isLetterOfWord(r rune) bool {
+	lower := r | 0x20
+	return lower >= 'a' && lower <= 'z' && lower != 'e'
 }
 
 // ungroup removes thousands separators. With commas, groups of two are allowed before the last one, as in India.
