@@ -154,7 +154,7 @@ func toRule(config map[string]any, _ *syntax.Node) (setting, problem string) {
 
 // readSetting describes a dataloader.ReadOptions.
 var readSetting = Setting{
-	Name: "read", Optional: true,
+	Name: "read", Optional: true, Unlisted: true,
 	Doc: "Format of the files, and parsing options for CSV and .xlsx files. " +
 		"Options that are not set are inferred from the start of each file, and the step reports what it inferred.",
 	Type: ObjectOf(
