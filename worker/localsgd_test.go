@@ -4,7 +4,6 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/training/optim"
 	"github.com/weir-ml/weir/workflow"
 )
@@ -33,12 +32,13 @@ func TestLocalSGDIsDeterministicUnderFaults(t *testing.T) {
 // With one replica and a stateless optimizer, local SGD equals sync mode up to rounding.
 func TestLocalSGDWithOneReplicaMatchesSync(t *testing.T) {
 	var losses [2]float64
+	steps := 0
 	for i, mode := range []string{workflow.ModeSync, workflow.ModeLocal} {
 		r := trainOnce(t, func(c *workflow.TrainConfig) {
-			c.Replicas, c.Mode, c.AverageEvery = 1, mode, 3
+			c.Replicas, c.Mode, c.AverageEvery = 1, mode, max(steps-1, 1) // The loss is that of the last round, which has one step.
 			c.Optimizer = optim.Spec{Name: "sgd", Rate: 0.05}
-			c.Data.Schema.Edition = edition.First // Later editions report the mean loss of the last round, whose length differs.
 		})
+		steps, _ = strconv.Atoi(r.Versions)
 		var err error
 		if losses[i], err = strconv.ParseFloat(r.Loss, 64); err != nil {
 			t.Fatal(err)

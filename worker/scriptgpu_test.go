@@ -3,25 +3,19 @@ package worker
 import (
 	"strings"
 	"testing"
-
-	"github.com/weir-ml/weir/internal/edition"
 )
 
 func TestScriptsOwnGPUIsItsFirst(t *testing.T) {
 	const workspace = "CUBLAS_WORKSPACE_CONFIG=:4096:8 "
-	for _, c := range []struct {
-		edition      edition.Edition
-		before, want string
-	}{
-		{6, "CUDA_VISIBLE_DEVICES=a,b,c", workspace + "CUDA_VISIBLE_DEVICES=b,c,a WEIR_DEVICE=cuda:0"},
-		{6, "ROCR_VISIBLE_DEVICES=0 ROCR_VISIBLE_DEVICES=2,3", workspace + "ROCR_VISIBLE_DEVICES=3,2 WEIR_DEVICE=cuda:0"},
-		{6, "CUBLAS_WORKSPACE_CONFIG=:16:8", "CUBLAS_WORKSPACE_CONFIG=:16:8 WEIR_DEVICE=cuda:1"},
-		{5, "CUDA_VISIBLE_DEVICES=a,b,c", "CUDA_VISIBLE_DEVICES=a,b,c WEIR_DEVICE=cuda:1"},
+	for _, c := range []struct{ before, want string }{
+		{"CUDA_VISIBLE_DEVICES=a,b,c", workspace + "CUDA_VISIBLE_DEVICES=b,c,a WEIR_DEVICE=cuda:0"},
+		{"ROCR_VISIBLE_DEVICES=0 ROCR_VISIBLE_DEVICES=2,3", workspace + "ROCR_VISIBLE_DEVICES=3,2 WEIR_DEVICE=cuda:0"},
+		{"CUBLAS_WORKSPACE_CONFIG=:16:8", "CUBLAS_WORKSPACE_CONFIG=:16:8 WEIR_DEVICE=cuda:1"},
 	} {
-		s := &scriptPool{edition: c.edition}
+		s := new(scriptPool)
 		environment, _ := s.withGPU(strings.Fields(c.before), 1)
 		if got := strings.Join(environment, " "); got != c.want {
-			t.Errorf("%s in edition %d: got %s, want %s", c.before, c.edition, got, c.want)
+			t.Errorf("%s: got %s, want %s", c.before, got, c.want)
 		}
 	}
 }

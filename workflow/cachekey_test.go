@@ -140,18 +140,16 @@ func TestCacheKeyCoversSubdirectories(t *testing.T) {
 	}
 }
 
-func TestCacheKeyDistinguishesGPUsFromEditionSix(t *testing.T) {
-	for runEdition, want := range map[uint32]int{5: 1, 6: 2} {
-		keys := make(map[string]bool)
-		for _, gpus := range []string{"0", "1", "2"} {
-			w, err := compileOneStep(commandStep + "cache: true, resources: {gpus: " + gpus + "}")
-			if err != nil {
-				t.Fatal(err)
-			}
-			keys[ResultKey(&weirv1.Run{OwnFolders: true, Edition: runEdition}, w.Steps()[0])] = true
+func TestCacheKeyDistinguishesStepsWithGPUs(t *testing.T) {
+	keys := make(map[string]bool)
+	for _, gpus := range []string{"0", "1", "2"} {
+		w, err := compileOneStep(commandStep + "cache: true, resources: {gpus: " + gpus + "}")
+		if err != nil {
+			t.Fatal(err)
 		}
-		if len(keys) != want {
-			t.Errorf("edition %d: got %d keys, want %d", runEdition, len(keys), want)
-		}
+		keys[ResultKey(&weirv1.Run{OwnFolders: true}, w.Steps()[0])] = true
+	}
+	if len(keys) != 2 {
+		t.Errorf("got %d keys, want 2", len(keys))
 	}
 }

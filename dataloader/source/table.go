@@ -81,7 +81,7 @@ func (f *Files) table(ctx context.Context, e edition.Edition, which selection, p
 	addPartitions(root, t.Files)
 	f.expect(t.Files)
 	var notes []string
-	p.Edition = e
+	p.Edition = max(e, edition.First)
 	t.Files, t.Header, notes, err = p.PrepareWithHeader(ctx, f.Open, t.Files)
 	t.Notes = append(t.Notes, notes...)
 	return t, err

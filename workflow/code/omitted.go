@@ -78,7 +78,7 @@ func missingFiles(line string) (files []string) {
 	for _, match := range append(quotedText.FindAllStringSubmatch(line, -1), unquotedPath.FindAllStringSubmatch(line, -1)...) {
 		file := path.Clean(match[1] + match[2])
 		if inTask := taskPath.FindStringSubmatch(file); inTask != nil {
-			file = strings.TrimPrefix("../../job/"+inTask[1], "../work/")
+			file = strings.TrimPrefix("../"+inTask[1], "../work/")
 		}
 		files = append(files, file)
 	}
@@ -115,4 +115,4 @@ func holdsModule(omitted, module string) bool {
 	return module != "" && (dir+name == module || dir+name == "src/"+module)
 }
 
-func fromRoot(omitted string) string { return strings.ReplaceAll(omitted, "../../job/", "") }
+func fromRoot(omitted string) string { return strings.ReplaceAll(omitted, "../", "") }

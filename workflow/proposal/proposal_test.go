@@ -124,7 +124,7 @@ func TestLabels(t *testing.T) {
 		"eight whole values": {integerColumn("grade", 8), false},
 	} {
 		_, text := propose(t, table(1000, numberColumn("price", 0), c.label))
-		if !strings.Contains(text, "when: steps.evaluate.beats_baseline #") || strings.Contains(text, "predict: number") != c.isNumber {
+		if !strings.Contains(text, "when: steps.evaluate.beats_baseline #") || strings.Contains(text, " predict: number") != c.isNumber {
 			t.Errorf("%s: the kind of label or the baseline is wrong in\n%s", name, text)
 		}
 	}

@@ -72,9 +72,6 @@ func TestJoinWarnsOfMergedSpellings(t *testing.T) {
 	if records != "3" || !strings.Contains(notes, `"1.1" and "1.10" count as the same key; if they are different, write exact(version)`) {
 		t.Errorf("%s records, notes %q", records, notes)
 	}
-	if records, notes = tables.transformed(2, data, settings); records != "3" || notes != "" {
-		t.Errorf("edition 2: %s records, notes %q", records, notes)
-	}
 	settings = edit.First(settings, "version =", "exact(version) =")
 	if records, notes = tables.transformed(edition.Newest, data, settings); records != "2" || notes != "" {
 		t.Errorf("exact: %s records, notes %q", records, notes)

@@ -56,9 +56,6 @@ func TestQuotedMarkersAreStrings(t *testing.T) {
 	if _, err := tables.run(edition.Newest, operator.Check, data, expect); err == nil || !strings.Contains(err.Error(), "1 of 5 records") {
 		t.Errorf("check: got error %v", err)
 	}
-	if _, err := tables.run(2, operator.Check, data, expect); err != nil {
-		t.Errorf("check of edition 2: %v", err)
-	}
 	if _, err := tables.column(2, data, `{"where": "amount > 1"}`); err == nil {
 		t.Error("edition 2 reads #DIV/0! as a missing value")
 	}

@@ -39,9 +39,6 @@ func TestSplitNamesOutliersAndItsAdviceWorks(t *testing.T) {
 	if _, err := tables.run(edition.Newest, operator.Check, data, `{"drift": 0.5, "like": `+string(like)+`}`); err != nil {
 		t.Errorf("a table drifts from itself: %v", err)
 	}
-	if _, _, err := split(2, advice[1]); err == nil || !strings.Contains(err.Error(), "requires Weir edition 3") {
-		t.Errorf("edition 2: %v", err)
-	}
 }
 
 // The second pass of normalize: robust must omit the same columns as the first.

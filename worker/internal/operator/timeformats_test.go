@@ -55,9 +55,6 @@ func TestKeysWarnOfTimesWithSeveralSpellings(t *testing.T) {
 			if records != fmt.Sprint(len(values)) || notes != "" {
 				t.Fatalf("%s with %s: %s records, notes %q for\n%s", setting, advice[1], records, notes, text)
 			}
-			if _, notes := tables.transformed(2, data, "{"+setting+"}"); notes != "" {
-				t.Fatalf("edition 2: %s", notes)
-			}
 		}
 	}
 	if warned == 0 || warned == 2*rounds {
