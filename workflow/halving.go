@@ -136,12 +136,6 @@ func EndedEarly(children *weirv1.Children) (count int) {
 	return count
 }
 
-// DescribeRound describes the latest round, to complete "the step lets …".
-func DescribeRound(children *weirv1.Children) string {
-	runs, extent := RoundSize(children)
-	return fmt.Sprintf("the best %d of %d runs go on to %s", runs, len(children.GetList()), extent)
-}
-
 // RoundSize returns the number of runs in the latest round, and how far they train, such as "a third".
 func RoundSize(children *weirv1.Children) (runs int, extent string) {
 	round := Round(children)

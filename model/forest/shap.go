@@ -9,9 +9,6 @@ import (
 // MaxExplainedDepth is the depth of the deepest tree that Contributions accepts.
 const MaxExplainedDepth = 512
 
-// Explainable returns the reason why Contributions fails for this forest, or nil.
-func (p *Predictor) Explainable() error { return p.unexplainable }
-
 // explanationRule returns the quadrature rule for Contributions, or the reason why the forest cannot be explained.
 func (f *Forest) explanationRule() ([]quadraturePoint, error) {
 	depth := 0

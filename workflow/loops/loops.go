@@ -53,14 +53,6 @@ func Row(children *weirv1.Children, index int) *weirv1.Child {
 	return rows[index]
 }
 
-// IndexAt returns the index of the item whose row is at a position of Children.list.
-func IndexAt(children *weirv1.Children, position int) int {
-	if IsLarge(children) {
-		return int(children.List[position].Index)
-	}
-	return position
-}
-
 // IsFinished reports whether a row is in a final state.
 func IsFinished(row *weirv1.Child) bool { return row.State != pending && row.State != running }
 
