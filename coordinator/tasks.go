@@ -340,7 +340,7 @@ func (c *taskSession) handleReport(ctx context.Context, report *weirv1.TaskRepor
 func (c *taskSession) confirmLease(ctx context.Context, number uint64) error {
 	return c.Read(ctx, func(m *state.Machine) {
 		if _, err := m.CurrentTask(c.taskID); err != nil {
-			c.acks.withhold(number, func(*state.Machine) bool { return false })
+			c.acks.withhold(number, never{})
 		}
 	})
 }
@@ -348,9 +348,7 @@ func (c *taskSession) confirmLease(ctx context.Context, number uint64) error {
 // deferAck withholds the acknowledgment of a report until its checkpoint is committed or abandoned. The task resends
 // unacknowledged reports, so a new leader can finish the checkpoint.
 func (c *taskSession) deferAck(number uint64, r checkpointer.Report) {
-	c.acks.withhold(number, func(m *state.Machine) bool {
-		return stateview.CheckpointSettled(m, r.GetTraining(), r.GetLineage(), r.GetVersion())
-	})
+	c.acks.withhold(number, checkpointSettled{r.GetTraining(), r.GetLineage(), r.GetVersion()})
 }
 
 // recvResult is a message from a stream, or the error that ended the stream.
