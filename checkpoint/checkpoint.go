@@ -33,11 +33,9 @@ const (
 	// root is the key prefix of all checkpoints.
 	root = "checkpoints/"
 	// chunkDir is the subdirectory that holds a training job's chunks.
-	chunkDir = "chunks/"
-	// minConcurrency is the concurrency of deletes and the minimum concurrency of reads.
-	minConcurrency = 4
-	valueBytes     = 4
-	chunkValues    = chunkBytes / valueBytes
+	chunkDir    = "chunks/"
+	valueBytes  = 4
+	chunkValues = chunkBytes / valueBytes
 	// maxOverhead bounds the bytes that zstd framing can add to a chunk.
 	maxOverhead = 1024
 )

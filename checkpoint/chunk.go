@@ -67,37 +67,52 @@ func ChunkKeys(ctx context.Context, store blob.Store, manifest string) (keys []s
 }
 
 // readChunk returns the decompressed content of a chunk, or ErrDamaged if it fails verification.
-func readChunk(ctx context.Context, store blob.Store, training string, chunk Chunk) ([]byte, error) {
-	var r chunkReader
-	defer r.close()
-	return r.read(ctx, store, training, chunk, nil)
+func readChunk(ctx context.Context, store blob.Store, training string, chunk Chunk) (raw []byte, err error) {
+	d := newDecoders(1)
+	defer d.close()
+	err = d.load(ctx, store, training, chunkRead{chunk: chunk, consume: func(content []byte) { raw = content }}) // No other chunk overwrites it.
+	return raw, err
 }
 
-// chunkReader reads chunks sequentially, reusing its decoder and buffer until close.
-type chunkReader struct {
-	decoder *zstd.Decoder
-	raw     []byte
+// decoders is a pool that bounds how many chunks are decoded at once, while many more wait for the store.
+type decoders chan *chunkDecoder
+
+func newDecoders(n int) decoders {
+	d := make(decoders, n)
+	for range n {
+		d <- new(chunkDecoder)
+	}
+	return d
 }
 
-func (r *chunkReader) close() {
-	if r.decoder != nil {
-		r.decoder.Close()
+// close releases the decoders once all calls of load have returned.
+func (d decoders) close() {
+	for range cap(d) {
+		if r := <-d; r.decoder != nil {
+			r.decoder.Close()
+		}
 	}
 }
 
-// load reads a chunk and delivers it to its destination.
-func (r *chunkReader) load(ctx context.Context, store blob.Store, training string, req *chunkRead) error {
-	raw, err := r.read(ctx, store, training, req.chunk, req.dst)
+// load reads and verifies a chunk, and delivers it to its destination. It is safe for concurrent use.
+func (d decoders) load(ctx context.Context, store blob.Store, training string, req chunkRead) error {
+	key := req.chunk.Key(training)
+	content, err := getChunk(ctx, store, key, req.chunk)
+	if err != nil {
+		return err
+	}
+	defer blob.Recycle(content)
+	r := <-d
+	defer func() { d <- r }()
+	raw, err := r.decode(key, content, req.chunk, req.dst)
 	if err == nil && req.consume != nil {
 		req.consume(raw)
 	}
 	return err
 }
 
-// read returns the verified, decompressed content of a chunk. It uses dst, which must be large enough, or, if dst is
-// nil, an internal buffer that is valid until the next call.
-func (r *chunkReader) read(ctx context.Context, store blob.Store, training string, chunk Chunk, dst []byte) ([]byte, error) {
-	key := chunk.Key(training)
+// getChunk returns a chunk as it is stored.
+func getChunk(ctx context.Context, store blob.Store, key string, chunk Chunk) ([]byte, error) {
 	content, err := store.Get(ctx, key, int64(chunk.Bytes)+maxOverhead)
 	if errors.Is(err, blob.ErrNotFound) {
 		return nil, &ChunkError{key, errors.New("it is missing")}
@@ -108,10 +123,18 @@ func (r *chunkReader) read(ctx context.Context, store blob.Store, training strin
 	if errors.Is(err, blob.ErrTooLarge) {
 		return nil, &ChunkError{key, err}
 	}
-	if err != nil {
-		return nil, err
-	}
-	defer blob.Recycle(content)
+	return content, err
+}
+
+// chunkDecoder decodes one chunk at a time, reusing its memory.
+type chunkDecoder struct {
+	decoder *zstd.Decoder
+	raw     []byte
+}
+
+// decode returns the verified, decompressed content of a chunk. It uses dst, which must be large enough, or, if dst is
+// nil, an internal buffer that is valid until the next call.
+func (r *chunkDecoder) decode(key string, content []byte, chunk Chunk, dst []byte) (raw []byte, err error) {
 	if r.decoder == nil {
 		if r.decoder, err = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(chunkBytes)); err != nil {
 			return nil, err
@@ -124,7 +147,7 @@ func (r *chunkReader) read(ctx context.Context, store blob.Store, training strin
 		}
 		target = r.raw[:chunk.Bytes]
 	}
-	raw, err := r.decoder.DecodeAll(content, target[:0])
+	raw, err = r.decoder.DecodeAll(content, target[:0])
 	if err != nil {
 		return nil, &ChunkError{key, err}
 	}

@@ -9,10 +9,9 @@ import (
 	"runtime"
 	"slices"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/transport/wire"
+	"github.com/weir-ml/weir/internal/wait/readahead"
 	"github.com/weir-ml/weir/model/sparse"
 )
 
@@ -184,33 +183,14 @@ func (p Part) appendSlotReads(reads []chunkRead, slot int, target []float32) []c
 
 // fetch reads chunks concurrently, so that I/O overlaps with decompression and hashing.
 func (m *Manifest) fetch(ctx context.Context, store blob.Store, reads []chunkRead) error {
-	group, groupCtx := errgroup.WithContext(ctx)
-	next := make(chan *chunkRead)
-	for range min(max(2*runtime.GOMAXPROCS(0), minConcurrency), len(reads)) {
-		group.Go(func() error {
-			var r chunkReader
-			defer r.close()
-			for req := range next {
-				if err := r.load(groupCtx, store, m.Training, req); err != nil {
-					return fmt.Errorf("checkpoint: %s, %s: %w", m.Key(), req.name, err)
-				}
-			}
-			return nil
-		})
-	}
-	group.Go(func() error {
-		defer close(next)
-		for i := range reads {
-			select {
-			case next <- &reads[i]:
-			case <-groupCtx.Done():
-				return nil // A reader or ctx reports the error.
-			}
+	d := newDecoders(min(runtime.GOMAXPROCS(0), len(reads)))
+	defer d.close()
+	size := func(i int) int64 { return int64(reads[i].chunk.Bytes) }
+	err := readahead.Each(ctx, len(reads), size, func(ctx context.Context, i int) error {
+		if err := d.load(ctx, store, m.Training, reads[i]); err != nil {
+			return fmt.Errorf("checkpoint: %s, %s: %w", m.Key(), reads[i].name, err)
 		}
 		return nil
 	})
-	if err := group.Wait(); err != nil {
-		return err
-	}
-	return ctx.Err()
+	return cmp.Or(err, ctx.Err())
 }

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/weir-ml/weir/checkpoint/loopfiles"
 	"github.com/weir-ml/weir/checkpoint/tablestore"
 	"github.com/weir-ml/weir/internal/blob"
@@ -69,7 +67,7 @@ func Sweep(ctx context.Context, store blob.Store, training string, retained []st
 	}
 	// Delete manifests first, so that none references a deleted chunk.
 	for _, objects := range [][]blob.Object{manifests, chunks} {
-		if err := deleteAll(ctx, store, objects); err != nil {
+		if err := blob.DeleteObjects(ctx, store, objects); err != nil {
 			return nil, fmt.Errorf("checkpoint: sweep: %w", err)
 		}
 	}
@@ -107,14 +105,5 @@ func sweepTables(ctx context.Context, store blob.Store, training string, newest 
 	}
 	end := fmt.Sprintf("%s%012d/", dir.Prefix(), newest+1)
 	objects = slices.DeleteFunc(objects, func(o blob.Object) bool { return o.Key >= end || dir.IsHold(o.Key) || referenced[o.Key] || held[o.Key] })
-	return objects, deleteAll(ctx, store, objects)
-}
-
-func deleteAll(ctx context.Context, store blob.Store, objects []blob.Object) error {
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(minConcurrency)
-	for _, object := range objects {
-		group.Go(func() error { return store.Delete(ctx, object.Key) })
-	}
-	return group.Wait()
+	return objects, blob.DeleteObjects(ctx, store, objects)
 }

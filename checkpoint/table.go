@@ -12,6 +12,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/transport/wire"
+	"github.com/weir-ml/weir/internal/wait/readahead"
 	"github.com/weir-ml/weir/model/sparse"
 )
 
@@ -149,63 +150,27 @@ func decodeRows(raw []byte, omitted sparse.RowSet, rows *sparse.Rows, first int)
 // Source streams a table's rows, one piece per chunk. It prefetches chunks into reused buffers.
 func (m *Manifest) Source(ctx context.Context, store blob.Store, t TablePart) Source {
 	return func(yield func(*sparse.Rows, error) bool) {
-		ctx, cancel := context.WithCancel(ctx)
-		var wg sync.WaitGroup
-		defer wg.Wait()
-		defer cancel()
-		readers := make([]rowReader, min(runtime.GOMAXPROCS(0), len(t.Chunks)))
-		for i := range readers {
-			readers[i] = rowReader{ready: make(chan error), released: make(chan struct{})}
-			wg.Go(func() { readers[i].run(ctx, store, m.Training, t, i, len(readers)) })
+		d := newDecoders(min(runtime.GOMAXPROCS(0), len(t.Chunks)))
+		defer d.close()
+		buffers := sync.Pool{New: func() any { return new(sparse.Rows) }}
+		read := func(ctx context.Context, i int) (rows *sparse.Rows, err error) {
+			chunk := t.Chunks[i]
+			err = d.load(ctx, store, m.Training, chunkRead{chunk: chunk, consume: func(raw []byte) {
+				rows = buffers.Get().(*sparse.Rows)
+				*rows = t.resize(*rows, t.RowsOf(chunk))
+				decodeRows(raw, chunk.Omitted(), rows, 0)
+			}})
+			return rows, err
 		}
-		for i := range t.Chunks {
-			r := &readers[i%len(readers)]
-			var err error
-			select {
-			case err = <-r.ready:
-			case <-ctx.Done():
-				err = ctx.Err()
-			}
+		for rows, err := range readahead.InOrder(ctx, len(t.Chunks), readahead.AtMost(chunkBytes), read) {
 			if err != nil {
 				yield(nil, fmt.Errorf("checkpoint: %s: %w", m.Key(), err))
 				return
 			}
-			if !yield(&r.rows, nil) {
+			if !yield(rows, nil) {
 				return
 			}
-			select {
-			case r.released <- struct{}{}:
-			case <-ctx.Done(): // The next iteration reports the error.
-			}
-		}
-	}
-}
-
-// rowReader prefetches every nth chunk of a table.
-type rowReader struct {
-	rows     sparse.Rows
-	ready    chan error    // signals that rows is filled
-	released chan struct{} // signals that rows may be overwritten
-}
-
-func (r *rowReader) run(ctx context.Context, store blob.Store, training string, t TablePart, first, stride int) {
-	var chunks chunkReader
-	defer chunks.close()
-	for i := first; i < len(t.Chunks); i += stride {
-		raw, err := chunks.read(ctx, store, training, t.Chunks[i], nil)
-		if err == nil {
-			r.rows = t.resize(r.rows, t.RowsOf(t.Chunks[i]))
-			decodeRows(raw, t.Chunks[i].Omitted(), &r.rows, 0)
-		}
-		select {
-		case r.ready <- err:
-		case <-ctx.Done():
-			return
-		}
-		select {
-		case <-r.released:
-		case <-ctx.Done():
-			return
+			buffers.Put(rows)
 		}
 	}
 }

@@ -19,12 +19,16 @@ import (
 	"github.com/weir-ml/weir/internal/transport/wire"
 	"github.com/weir-ml/weir/internal/wait"
 	"github.com/weir-ml/weir/internal/wait/backoff"
+	"github.com/weir-ml/weir/internal/wait/readahead"
 	"github.com/weir-ml/weir/model/sparse"
 )
 
 // chunksInFlight is the number of chunks that a Writer buffers at a time. Most are waiting for the disk, which is
 // faster with concurrent writes.
 const chunksInFlight = 16
+
+// scrubDecoders is how many chunks Reusable verifies at once, while training needs the other CPUs.
+const scrubDecoders = 4
 
 // Writer writes checkpoint parts. A process should share one Writer, because it bounds resource use: it leaves one CPU
 // free for training and buffers at most 2×chunksInFlight chunks. It is safe for concurrent use.
@@ -153,30 +157,30 @@ func (w *Writer) Reusable(ctx context.Context, s State, base, dir string, chunks
 		return nil, err
 	}
 	isReusable := make([]bool, len(chunks))
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(minConcurrency)
+	var sample []int // indexes of chunks
 	for i, chunk := range chunks {
 		known := p.baseChunk(chunk.SHA256, dir)
 		isHeld := dir != "" && chunk.Dir != "" && chunk.Dir != dir
 		isReusable[i] = isHeld || (known != nil && known.Key(s.Training) == chunk.Key(s.Training))
-		if !isReusable[i] || (!s.IsLast && scrubRound(chunk) != round%scrubOneIn) {
-			continue
+		if isReusable[i] && (s.IsLast || scrubRound(chunk) == round%scrubOneIn) {
+			sample = append(sample, i)
 		}
-		group.Go(func() error {
-			return w.retry(ctx, func() error {
-				_, err := readChunk(ctx, w.store, s.Training, chunk)
-				if !errors.Is(err, ErrDamaged) {
-					return err
-				}
-				isReusable[i] = false
-				if w.Damaged != nil {
-					w.Damaged(err)
-				}
-				return nil
-			})
-		})
 	}
-	return isReusable, group.Wait()
+	d := newDecoders(scrubDecoders)
+	defer d.close()
+	return isReusable, readahead.Each(ctx, len(sample), readahead.AtMost(chunkBytes), func(ctx context.Context, i int) error {
+		return w.retry(ctx, func() error {
+			err := d.load(ctx, w.store, s.Training, chunkRead{chunk: chunks[sample[i]]})
+			if !errors.Is(err, ErrDamaged) {
+				return err
+			}
+			isReusable[sample[i]] = false
+			if w.Damaged != nil {
+				w.Damaged(err)
+			}
+			return nil
+		})
+	})
 }
 
 // partWriter writes the chunks of a part.

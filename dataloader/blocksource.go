@@ -4,10 +4,9 @@ import (
 	"cmp"
 	"context"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/weir-ml/weir/dataloader/internal/block"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
+	"github.com/weir-ml/weir/internal/wait/readahead"
 )
 
 // blockSource is a decodedFile that suits a reader.
@@ -54,37 +53,19 @@ func (s *blockSource) replay(ctx context.Context, open Opener, l *tabular.Layout
 		return err
 	}
 	l.Transcoder.FirstLine, l.Joined = s.index.ForeignLine, s.index.Joined
-	ctx, cancel := context.WithCancel(ctx)
-	var fetching errgroup.Group
-	defer func() {
-		cancel()
-		_ = fetching.Wait() // Its goroutines pass their errors in their results.
-	}()
-	type result struct {
-		block *block.Block
-		err   error
+	read := func(ctx context.Context, number int) (*block.Block, error) {
+		return s.block(ctx, open, s.index, number)
 	}
-	const readAhead = 4
-	var pending []chan result
 	var records tabular.Block
-	for number := range s.index.Blocks {
-		for next := number + len(pending); len(pending) < readAhead && next < len(s.index.Blocks); next++ {
-			done := make(chan result, 1)
-			pending = append(pending, done)
-			fetching.Go(func() error {
-				b, err := s.block(ctx, open, s.index, next)
-				done <- result{b, err}
-				return nil
-			})
-		}
-		fetched := <-pending[0]
-		pending = pending[1:]
-		if fetched.err != nil {
-			return fetched.err
-		}
-		if err := s.visitBlock(fetched.block, number*s.BlockRecords, l, &records, visit); err != nil {
+	first := 0
+	for b, err := range readahead.InOrder(ctx, len(s.index.Blocks), readahead.AtMost(int64(s.index.BlockBytes)), read) {
+		if err != nil {
 			return err
 		}
+		if err := s.visitBlock(b, first, l, &records, visit); err != nil {
+			return err
+		}
+		first += s.BlockRecords
 	}
 	return nil
 }

@@ -180,6 +180,7 @@ func Sweep(ctx context.Context, store blob.Store, step string, retained []*weirv
 		return 0, err
 	}
 	removed := make(map[string]bool)
+	var obsolete []string
 	var remaining []string // manifests
 	for _, o := range objects {
 		version, _, _ := strings.Cut(strings.TrimPrefix(o.Key, prefix), "/")
@@ -192,10 +193,10 @@ func Sweep(ctx context.Context, store blob.Store, step string, retained []*weirv
 			}
 			continue
 		}
-		if err := store.Delete(ctx, o.Key); err != nil {
-			return len(removed), err
-		}
-		removed[version] = true
+		obsolete, removed[version] = append(obsolete, o.Key), true
+	}
+	if err := blob.DeleteKeys(ctx, store, obsolete); err != nil {
+		return 0, err
 	}
 	if newest.GetShared() {
 		err = sweepFiles(ctx, store, step, newest.GetManifest(), remaining)

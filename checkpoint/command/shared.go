@@ -31,8 +31,6 @@ const (
 	MaxTreeBytes = 128 << 20
 	// Transfers is how many files are uploaded or downloaded at once.
 	Transfers = 4
-	// deletions is how many chunks are deleted at once. A large checkpoint has hundreds of thousands.
-	deletions = 32
 
 	uploadFormat = "%d-%d-%d-%d"
 )
@@ -208,17 +206,11 @@ func sweepFiles(ctx context.Context, store blob.Store, step, newest string, mani
 			latest = t
 		}
 	}
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(deletions)
-	walkErr := blob.Walk(ctx, store, filesPrefix(step), func(o blob.Object) error {
+	return blob.DeleteFunc(ctx, store, filesPrefix(step), func(o blob.Object) bool {
 		var u Upload
 		_, err := fmt.Sscanf(strings.TrimPrefix(o.Key, filesPrefix(step)), uploadFormat, &u.Try, &u.Started, &u.Writer, &u.Seq)
-		if err == nil && !used[u] && latest.hasMerged(u) {
-			group.Go(func() error { return store.Delete(ctx, o.Key) })
-		}
-		return nil
+		return err == nil && !used[u] && latest.hasMerged(u)
 	})
-	return cmp.Or(group.Wait(), walkErr)
 }
 
 // IsDamage reports whether an error in reading a checkpoint is permanent, and the same on every node.

@@ -132,16 +132,14 @@ func Sweep(ctx context.Context, store blob.Store, training string, retained []Po
 		if err != nil {
 			return deleted, err
 		}
-		for _, o := range objects {
+		objects = slices.DeleteFunc(objects, func(o blob.Object) bool {
 			name, _, _ := strings.Cut(strings.TrimPrefix(o.Key, Prefix(training)+dir), "/")
-			if name > newest.String() || needed[dir+name] {
-				continue
-			}
-			if err := store.Delete(ctx, o.Key); err != nil {
-				return deleted, err
-			}
-			deleted = append(deleted, o)
+			return name > newest.String() || needed[dir+name]
+		})
+		if err := blob.DeleteObjects(ctx, store, objects); err != nil {
+			return deleted, err
 		}
+		deleted = append(deleted, objects...)
 	}
 	return deleted, nil
 }

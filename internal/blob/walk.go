@@ -42,9 +42,21 @@ func Walk(ctx context.Context, store Store, prefix string, visit func(Object) er
 	return nil
 }
 
-// DeleteAll deletes the objects whose keys begin with prefix.
-func DeleteAll(ctx context.Context, store Store, prefix string) error {
-	return Walk(ctx, store, prefix, func(o Object) error { return store.Delete(ctx, o.Key) })
+// WalkBatches is like Walk, but visits 1 to BatchKeys objects at a time. visit may modify the batch, but not retain it.
+func WalkBatches(ctx context.Context, store Store, prefix string, visit func(batch []Object) error) error {
+	var batch []Object
+	err := Walk(ctx, store, prefix, func(o Object) error {
+		if batch = append(batch, o); len(batch) < BatchKeys {
+			return nil
+		}
+		full := batch
+		batch = batch[:0]
+		return visit(full)
+	})
+	if err != nil || len(batch) == 0 {
+		return err
+	}
+	return visit(batch)
 }
 
 // Walk implements Walker.

@@ -5,18 +5,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"iter"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/wait/readahead"
 )
 
-// readAhead is how many batches are read concurrently.
-const readAhead = 32
+// largeBatchBytes is the memory that read-ahead assumes for a batch.
+const largeBatchBytes = 1 << 20
 
 // Read calls f for each record, newest first, until f returns false. corruption describes the first break in the hash
 // chain among the records read, and is empty if there is none.
@@ -34,28 +34,25 @@ func (l *Log) Read(ctx context.Context, f func(*weirv1.AuditRecord) (more bool))
 		return "", err
 	}
 	next, successor := end.Digest, end.Record+1 // expected digest of the next record, and number of its successor
-	for top := end.Batch; top > 0; top -= min(top, readAhead) {
-		for i, part := range l.readMany(ctx, top) {
-			batch := top - uint64(i)
-			if errors.Is(part.err, blob.ErrNotFound) {
-				if corruption == "" {
-					corruption = fmt.Sprintf("the records before number %d are missing: %s was deleted", successor, key(batch))
-				}
-				next = ""
-				continue
-			} else if part.err != nil {
-				return corruption, part.err
+	for part := range l.readBatches(ctx, int(end.Batch), func(i int) uint64 { return end.Batch - uint64(i) }) {
+		if errors.Is(part.err, blob.ErrNotFound) {
+			if corruption == "" {
+				corruption = fmt.Sprintf("the records before number %d are missing: %s was deleted", successor, key(part.batch))
 			}
-			for j := len(part.records) - 1; j >= 0; j-- {
-				found := part.records[j]
-				if corruption == "" && (found.digest != next || found.record.Number != successor-1) {
-					corruption = fmt.Sprintf("record %d was modified after record %d was written: %s has been altered",
-						found.record.Number, successor, key(batch))
-				}
-				next, successor = found.record.Previous, found.record.Number
-				if !f(found.record) {
-					return corruption, nil
-				}
+			next = ""
+			continue
+		} else if part.err != nil {
+			return corruption, part.err
+		}
+		for j := len(part.records) - 1; j >= 0; j-- {
+			found := part.records[j]
+			if corruption == "" && (found.digest != next || found.record.Number != successor-1) {
+				corruption = fmt.Sprintf("record %d was modified after record %d was written: %s has been altered",
+					found.record.Number, successor, key(part.batch))
+			}
+			next, successor = found.record.Previous, found.record.Number
+			if !f(found.record) {
+				return corruption, nil
 			}
 		}
 	}
@@ -66,27 +63,25 @@ func (l *Log) Read(ctx context.Context, f func(*weirv1.AuditRecord) (more bool))
 }
 
 type batchResult struct {
+	batch   uint64
 	records []storedRecord
 	err     error
 }
 
-// readMany reads up to readAhead batches, from top downward.
-func (l *Log) readMany(ctx context.Context, top uint64) []batchResult {
-	batches := make([]uint64, min(top, readAhead))
-	for i := range batches {
-		batches[i] = top - uint64(i)
+// readBatches yields n batches in order, with their errors. number returns the number of the ith.
+func (l *Log) readBatches(ctx context.Context, n int, number func(i int) uint64) iter.Seq[batchResult] {
+	read := func(ctx context.Context, i int) (batchResult, error) {
+		records, _, err := l.read(ctx, number(i))
+		return batchResult{number(i), records, err}, nil
 	}
-	return l.readBatches(ctx, batches)
-}
-
-func (l *Log) readBatches(ctx context.Context, batches []uint64) []batchResult {
-	parts := make([]batchResult, len(batches))
-	var wg sync.WaitGroup
-	for i, batch := range batches {
-		wg.Go(func() { parts[i].records, _, parts[i].err = l.read(ctx, batch) })
+	return func(yield func(batchResult) bool) {
+		for result, err := range readahead.InOrder(ctx, n, readahead.AtMost(largeBatchBytes), read) {
+			result.err = cmp.Or(err, result.err)
+			if !yield(result) {
+				return
+			}
+		}
 	}
-	wg.Wait()
-	return parts
 }
 
 // Query selects audit records.
@@ -141,20 +136,18 @@ func Scan(ctx context.Context, store blob.Store, after uint64, visit func(*weirv
 		}
 	}
 	l := &Log{store: store}
-	for group := range slices.Chunk(batches, readAhead) {
-		for i, part := range l.readBatches(ctx, group) {
-			if group[i] != after+1 {
-				problems = append(problems, fmt.Sprintf("audit: %s is missing", key(after+1)))
-			}
-			after = group[i]
-			if errors.Is(part.err, errCorrupt) {
-				problems = append(problems, part.err.Error())
-			} else if part.err != nil {
-				return nil, part.err
-			}
-			for _, found := range part.records {
-				visit(found.record)
-			}
+	for part := range l.readBatches(ctx, len(batches), func(i int) uint64 { return batches[i] }) {
+		if part.batch != after+1 {
+			problems = append(problems, fmt.Sprintf("audit: %s is missing", key(after+1)))
+		}
+		after = part.batch
+		if errors.Is(part.err, errCorrupt) {
+			problems = append(problems, part.err.Error())
+		} else if part.err != nil {
+			return nil, part.err
+		}
+		for _, found := range part.records {
+			visit(found.record)
 		}
 	}
 	return problems, nil

@@ -72,5 +72,5 @@ func (p *pass) collectBlocks(ctx context.Context, policy *blockPolicy, quotas ma
 			return err
 		}
 	}
-	return nil
+	return p.flush(ctx)
 }

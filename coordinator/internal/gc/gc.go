@@ -2,8 +2,8 @@
 //
 // A pass is mark and sweep. It reads the replicated state and the archive of runs (catalog.go), walks the store and
 // applies one rule per key prefix (rules.go), and then marks and sweeps the content-addressed objects (objects.go). It
-// never loads the full key list: its memory grows with the number of runs and of objects that are referenced or recent,
-// and not with the number of keys.
+// decides sequentially, but reads ahead, and deletes concurrently (delete.go). It never loads the full key list: its memory
+// grows with the number of runs and of objects that are referenced or recent, and not with the number of keys.
 //
 // Keeping garbage is cheap and deleting data is not, so:
 //
@@ -24,6 +24,7 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -79,16 +80,18 @@ const (
 	numModes
 )
 
-// Collector runs one pass at a time. Passes outlive the calls that request them, because clients time out and retry
-// after a few seconds, and a large store takes longer than that.
+// Collector runs one pass that deletes at a time, and beside it one that only reads, so that reports and quotas do not wait
+// for a long collection. Passes outlive the calls that request them, because clients time out and retry after a few
+// seconds, and a large store takes longer than that.
 type Collector struct {
 	store     blob.Store
 	cluster   Cluster
 	retention time.Duration
 	logger    *slog.Logger
-	wake      chan struct{} // signals a pending job
-	graph     *graph        // the graph of the last pass; only Run uses it
-	sources   Sources
+	// wakeReader and wakeDeleter signal a pending job of a mode below Prune, and of the others.
+	wakeReader, wakeDeleter chan struct{}
+	graph                   atomic.Pointer[graph] // the graph of the last pass, which no longer changes
+	sources                 Sources
 
 	mu     sync.Mutex // guards the fields below and the fields of each job
 	jobs   [numModes]*job
@@ -108,30 +111,46 @@ type job struct {
 // New returns a collector that keeps unreferenced data for retention, but at least for MinAge. If retention is
 // negative, it deletes only what belonged to removed runs.
 func New(store blob.Store, cluster Cluster, retention time.Duration, logger *slog.Logger) *Collector {
-	return &Collector{store: store, cluster: cluster, retention: retention, logger: logger, wake: make(chan struct{}, 1)}
+	return &Collector{
+		store: store, cluster: cluster, retention: retention, logger: logger,
+		wakeReader: make(chan struct{}, 1), wakeDeleter: make(chan struct{}, 1),
+	}
 }
 
 // Run executes the requested and periodic passes until ctx is canceled.
-func (c *Collector) Run(ctx context.Context) {
+func (c *Collector) Run(ctx context.Context) { wait.All(ctx, c.runDeleter, c.runReader) }
+
+func (c *Collector) runDeleter(ctx context.Context) {
 	pruneTimer := time.NewTimer(firstPruneDelay)
-	measureTimer := time.NewTimer(0)
 	defer pruneTimer.Stop()
-	defer measureTimer.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-pruneTimer.C:
 			pruneTimer.Reset(c.pruneIfDue(ctx))
+		case <-c.wakeDeleter:
+			c.runJob(ctx, Prune)
+			c.runJob(ctx, periodic)
+		}
+	}
+}
+
+func (c *Collector) runReader(ctx context.Context) {
+	measureTimer := time.NewTimer(0)
+	defer measureTimer.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
 		case <-measureTimer.C:
 			measureTimer.Reset(measureInterval)
 			if last := c.Latest(); len(c.cluster.Quotas()) > 0 && (last == nil || time.Since(last.Started) >= 10*last.Took) {
 				c.request(Measure)
 			}
-		case <-c.wake:
-			for mode := range numModes {
-				c.runJob(ctx, mode)
-			}
+		case <-c.wakeReader:
+			c.runJob(ctx, Measure)
+			c.runJob(ctx, DryRun)
 		}
 	}
 }
@@ -177,7 +196,7 @@ func (c *Collector) runJob(ctx context.Context, mode Mode) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	j.report, j.err, j.finishedAt = report, err, time.Now()
-	if err == nil {
+	if err == nil && (c.latest == nil || !report.Started.Before(c.latest.Started)) {
 		c.latest = report
 	}
 	close(j.done)
@@ -193,14 +212,18 @@ func (c *Collector) request(mode Mode) *job {
 	}
 	j = &job{done: make(chan struct{})}
 	c.jobs[mode] = j
-	wait.Notify(c.wake)
+	if mode < Prune {
+		wait.Notify(c.wakeReader)
+	} else {
+		wait.Notify(c.wakeDeleter)
+	}
 	return j
 }
 
 // CollectSoon starts an automatic pass ahead of its time, and does not wait for it.
 func (c *Collector) CollectSoon() { c.request(periodic) }
 
-// Latest returns the report of the last successful pass, or nil.
+// Latest returns the report of the successful pass that started last, or nil.
 func (c *Collector) Latest() *Report {
 	c.mu.Lock()
 	defer c.mu.Unlock()

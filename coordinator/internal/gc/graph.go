@@ -155,23 +155,37 @@ func (g *graph) expand(ctx context.Context, digest string) error {
 	return nil
 }
 
+// cached returns what the last pass has found out about an object, or unread.
+func (g *graph) cached(i id) (shape, []string) {
+	if g.previous == nil {
+		return unread, nil
+	}
+	// Content is immutable, but a wrong header can be rewritten, so only a measurement trusts cached links.
+	if found := g.previous.nodes[i].shape; found == leaf || (g.mode == Measure && (found == value || found == list)) {
+		return found, g.previous.links[i]
+	}
+	return unread, nil
+}
+
+// mustRead reports whether read would now ask the store for an object.
+func (g *graph) mustRead(digest string) bool {
+	i, _ := idOf(digest)
+	found, _ := g.cached(i)
+	return g.nodes[i].shape == unread && found == unread
+}
+
 // read returns the links of an object and records its shape.
 func (g *graph) read(ctx context.Context, digest string) ([]string, error) {
 	i, _ := idOf(digest)
 	if g.nodes[i].shape != unread {
 		return g.links[i], nil
 	}
-	found, links, chunks := unread, []string(nil), 0
-	if g.previous != nil {
-		// Content is immutable, but a wrong header can be rewritten, so only a measurement trusts cached links.
-		if prevShape := g.previous.nodes[i].shape; prevShape == leaf || (g.mode == Measure && prevShape != chunk) {
-			found, links = prevShape, g.previous.links[i]
-		}
-		if found == list {
-			chunks = len(links)
-		}
+	found, links := g.cached(i)
+	chunks := 0
+	if found == list {
+		chunks = len(links)
 	}
-	if found == unread || found == missing {
+	if found == unread {
 		parts, others, err := g.objects.Links(ctx, digest)
 		links, chunks = slices.Concat(parts, others), len(parts)
 		switch {

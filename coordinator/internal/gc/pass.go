@@ -34,6 +34,10 @@ type pass struct {
 	unregistered []unit
 	// blocks has the files of the block cache, which wait for the usage of their teams.
 	blocks []unit
+	// doomed has the garbage that waits for flush.
+	doomed []unit
+	// ahead is the store of the graph.
+	ahead *aheadStore
 }
 
 func (c *Collector) runPass(ctx context.Context, mode Mode) (*Report, error) {
@@ -50,7 +54,8 @@ func (c *Collector) runPass(ctx context.Context, mode Mode) (*Report, error) {
 	if c.retention >= 0 {
 		p.cutoff = now.Add(-max(c.retention, MinAge))
 	}
-	p.graph = newGraph(c.store, c.graph, mode)
+	p.ahead = &aheadStore{Store: c.store}
+	p.graph = newGraph(p.ahead, c.graph.Load(), mode)
 	state, err := c.cluster.State(ctx)
 	if err != nil {
 		return nil, err
@@ -98,7 +103,8 @@ func (c *Collector) runPass(ctx context.Context, mode Mode) (*Report, error) {
 		}
 	}
 	p.catalog.sizes.addTo(p.tally, p.graph)
-	p.graph.previous, c.graph = nil, p.graph
+	p.graph.previous = nil
+	c.graph.Store(p.graph)
 	report := p.tally.report()
 	report.Started, report.Took, report.Incomplete = started, time.Since(started), p.catalog.archiveErr
 	return report, nil
@@ -148,11 +154,8 @@ func (s *Sources) thinCheckpoints(ctx context.Context, store blob.Store, run str
 			return err
 		}
 	}
-	return blob.Walk(ctx, store, "checkpoints/"+run+"/", func(o blob.Object) error {
-		if parts := strings.SplitN(o.Key, "/", 4); keep[strings.Join(parts[:3], "/")] != nil {
-			return nil
-		}
-		return store.Delete(ctx, o.Key)
+	return blob.DeleteFunc(ctx, store, "checkpoints/"+run+"/", func(o blob.Object) bool {
+		return keep[strings.Join(strings.SplitN(o.Key, "/", 4)[:3], "/")] == nil
 	})
 }
 

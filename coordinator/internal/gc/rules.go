@@ -171,7 +171,10 @@ func (p *pass) walkKeys(ctx context.Context) error {
 	if err := p.finish(ctx, current); err != nil {
 		return err
 	}
-	return p.finishModels(ctx)
+	if err := p.finishModels(ctx); err != nil {
+		return err
+	}
+	return p.flush(ctx)
 }
 
 // readMLflowTeams returns the teams of MLflow's logged models and traces, by id. They follow from the keys
@@ -256,62 +259,4 @@ func (p *pass) finishModels(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// settle charges a unit to its team, or deletes it.
-func (p *pass) settle(ctx context.Context, u unit, isGarbage bool) error {
-	if isGarbage && p.mode == Prune {
-		var err error
-		if isGarbage, err = p.delete(ctx, u); err != nil {
-			return fmt.Errorf("delete %s: %w", u.name, err)
-		}
-	}
-	if isGarbage {
-		p.tally.addGarbage(strings.TrimSuffix(u.name, "/"), u.objects, u.bytes, u.newest)
-	} else {
-		p.tally.charge(u.team, u.run, u.objects, u.bytes)
-	}
-	return nil
-}
-
-// errWritten ends the walk of a unit that has been written since it was listed.
-var errWritten = errors.New("written since it was listed")
-
-// delete deletes a unit unless it has been written since it was listed.
-func (p *pass) delete(ctx context.Context, u unit) (deleted bool, err error) {
-	if !strings.HasSuffix(u.name, "/") {
-		return p.deleteKey(ctx, u.name, u.writtenBefore)
-	}
-	walkOld := func(visit func(key string) error) error {
-		return blob.Walk(ctx, p.store, u.name, func(o blob.Object) error {
-			if !o.Modified.Before(u.writtenBefore) {
-				return errWritten
-			}
-			return visit(o.Key)
-		})
-	}
-	err = walkOld(func(string) error { return nil })
-	if err == nil && strings.HasPrefix(u.name, "models/") { // Without its description, a directory holds no model.
-		err = p.store.Delete(ctx, u.name+model.DescriptionFile)
-	}
-	if err == nil {
-		err = walkOld(func(key string) error { return p.store.Delete(ctx, key) })
-	}
-	if errors.Is(err, errWritten) {
-		return false, nil
-	}
-	return err == nil, err
-}
-
-// deleteKey checks the time of a key again before deleting it, because a page of a listing can be minutes old.
-func (p *pass) deleteKey(ctx context.Context, key string, cutoff time.Time) (deleted bool, err error) {
-	o, err := blob.Stat(ctx, p.store, key)
-	if errors.Is(err, blob.ErrNotFound) {
-		return false, nil
-	}
-	if err != nil || !o.Modified.Before(cutoff) {
-		return false, err
-	}
-	err = p.store.Delete(ctx, key)
-	return err == nil, err
 }

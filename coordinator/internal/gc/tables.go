@@ -54,10 +54,10 @@ func deleteWithTables(ctx context.Context, store blob.Store, run string, deleteC
 		return err
 	}
 	keys, err := UnusedChunks(ctx, store, dirs)
-	for i := 0; i < len(keys) && err == nil; i++ {
-		err = store.Delete(ctx, keys[i])
+	if err != nil {
+		return err
 	}
-	return err
+	return blob.DeleteKeys(ctx, store, keys)
 }
 
 // unusedIn returns the objects in a directory that neither a manifest of its job nor a later job needs. Those include the
@@ -102,20 +102,30 @@ func (p *pass) collectTables(ctx context.Context, u *unit) error {
 	if p.mode == Measure || !u.oldest.Before(p.removedCutoff) {
 		return nil
 	}
+	if err := p.flush(ctx); err != nil { // Manifests that are garbage must not keep chunks.
+		return err
+	}
 	objects, err := unusedIn(ctx, p.store, u.tables)
 	if err != nil {
 		return err
 	}
+	objects = slices.DeleteFunc(objects, func(o blob.Object) bool { return !o.Modified.Before(p.removedCutoff) })
 	var garbage unit
-	for _, o := range objects {
-		isGarbage := o.Modified.Before(p.removedCutoff)
-		if isGarbage && p.mode == Prune {
-			if isGarbage, err = p.deleteKey(ctx, o.Key, p.removedCutoff); err != nil {
+	for batch := range slices.Chunk(objects, blob.BatchKeys) {
+		var deleted []bool
+		if p.mode == Prune {
+			units := make([]unit, len(batch))
+			for i, o := range batch {
+				units[i] = unitOfKey(o, p.removedCutoff)
+			}
+			if deleted, err = p.deleteUnits(ctx, units); err != nil {
 				return err
 			}
 		}
-		if isGarbage {
-			garbage.add(o)
+		for i, o := range batch {
+			if p.mode != Prune || deleted[i] {
+				garbage.add(o)
+			}
 		}
 	}
 	if garbage.objects > 0 {

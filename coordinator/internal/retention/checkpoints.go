@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -17,7 +16,7 @@ import (
 )
 
 // deletionsPerLock bounds how long DeleteCheckpoints delays changes to other runs.
-const deletionsPerLock = 256
+const deletionsPerLock = blob.BatchKeys
 
 // DeleteCheckpoints deletes the files of the checkpoints of runs, which the state must no longer list. The journals of
 // scripts stay, so that the runs can still be compared and verified.
@@ -84,12 +83,7 @@ func (mgr *Manager) deleteUnlisted(ctx context.Context, id string, keys []string
 	if needed || runview.HasCheckpoint(run) {
 		return status.Errorf(codes.FailedPrecondition, "run %d is in use again, so some files of its checkpoints remain; try again later", run.Number)
 	}
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(purgeConcurrency)
-	for _, key := range keys {
-		group.Go(func() error { return mgr.term.Blobs().Delete(ctx, key) })
-	}
-	return group.Wait()
+	return blob.DeleteKeys(ctx, mgr.term.Blobs(), keys)
 }
 
 // isRenumbered reports whether a command has discarded its checkpoints between two listings, each oldest first. It then

@@ -37,6 +37,7 @@ func Run(t *testing.T, open func(t *testing.T) blob.Store) {
 		{"stat finds one object", testStat},
 		{"touch reports existence", testTouch},
 		{"delete is idempotent", testDelete},
+		{"many keys are deleted at once", testDeleteKeys},
 		{"invalid keys are rejected", testInvalidKeys},
 		{"a canceled context aborts writes", testCanceled},
 	} {

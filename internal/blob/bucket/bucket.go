@@ -18,6 +18,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"gocloud.dev/blob"
 
 	weirblob "github.com/weir-ml/weir/internal/blob"
@@ -53,13 +54,18 @@ func Open(ctx context.Context, rawURL string) (weirblob.Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("blob: open %s: %w", rawURL, err)
 	}
-	if outer != "" {
-		b = blob.PrefixedBucket(b, outer)
-	}
 	if prefix != "" {
-		b = blob.PrefixedBucket(b, prefix+"/")
+		prefix += "/"
 	}
-	return &bucket{b}, nil
+	if prefix = outer + prefix; prefix != "" {
+		b = blob.PrefixedBucket(b, prefix)
+	}
+	store := &bucket{objects: b}
+	// The driver escapes some characters of an unusual prefix, and a batch would then name other objects.
+	if client := new(*s3.Client); b.As(client) && weirblob.CheckPrefix(prefix) == nil {
+		store.batches = &batchDeleter{client: *client, name: u.Host, prefix: prefix}
+	}
+	return store, nil
 }
 
 // parse parses a bucket URL. It rejects URLs that contain credentials, because URLs are displayed and passed to other
@@ -80,7 +86,10 @@ func parse(rawURL string) (*url.URL, error) {
 }
 
 // bucket implements weirblob.Store.
-type bucket struct{ objects *blob.Bucket }
+type bucket struct {
+	objects *blob.Bucket
+	batches *batchDeleter // nil outside S3
+}
 
 const (
 	contentType = "application/octet-stream"

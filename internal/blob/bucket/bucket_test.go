@@ -22,7 +22,7 @@ import (
 )
 
 func TestConformance(t *testing.T) {
-	blobtest.Run(t, func(*testing.T) weirblob.Store { return &bucket{memblob.OpenBucket(nil)} })
+	blobtest.Run(t, func(*testing.T) weirblob.Store { return &bucket{objects: memblob.OpenBucket(nil)} })
 }
 
 // TestS3 runs against a real server. WEIR_TEST_S3 is the bucket URL, and credentials come from the environment.

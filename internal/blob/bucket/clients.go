@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"net/url"
 	"os"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"sync/atomic"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
+	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
 	"github.com/aws/smithy-go/logging"
 	"gocloud.dev/blob"
@@ -25,6 +27,9 @@ var (
 	clients   shared[*blob.Bucket]
 	providers shared[aws.CredentialsProvider]
 )
+
+// maxIdleConnections lets a pass with dozens of requests in flight reuse its connections.
+const maxIdleConnections = 64
 
 var processLogger atomic.Pointer[slog.Logger]
 
@@ -103,6 +108,9 @@ func openURL(ctx context.Context, u *url.URL, credentials *Credentials) (*blob.B
 	options.Logger = logging.LoggerFunc(func(_ logging.Classification, format string, args ...any) {
 		logger().Debug("AWS SDK: " + fmt.Sprintf(format, args...))
 	})
+	if buildable, ok := options.HTTPClient.(*awshttp.BuildableClient); ok {
+		options.HTTPClient = buildable.WithTransportOptions(func(t *http.Transport) { t.MaxIdleConnsPerHost = maxIdleConnections })
+	}
 	if credentials != nil {
 		key := aws.Credentials{AccessKeyID: credentials.AccessKeyID, SecretAccessKey: credentials.SecretAccessKey, SessionToken: credentials.SessionToken}
 		options.Credentials = aws.CredentialsProviderFunc(func(context.Context) (aws.Credentials, error) { return key, nil })

@@ -50,7 +50,7 @@ var (
 // newTransport returns a transport that delivers an object as it is stored, whatever its Content-Encoding.
 func newTransport(pings *http.HTTP2Config) *http.Transport {
 	t := http.DefaultTransport.(*http.Transport).Clone()
-	t.DisableCompression, t.MaxIdleConnsPerHost = true, 32
+	t.DisableCompression, t.MaxIdleConnsPerHost = true, maxIdleConnections
 	t.HTTP2 = pings
 	return t
 }

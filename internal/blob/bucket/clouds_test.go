@@ -107,7 +107,7 @@ func readGoogle(ctx context.Context, server *httptest.Server, rawURL string) err
 	}
 	objects, err := openGoogle(ctx, u, option.WithEndpoint(server.URL+"/storage/v1/"))
 	if err == nil {
-		_, err = (&bucket{objects}).Get(ctx, "a", 1)
+		_, err = (&bucket{objects: objects}).Get(ctx, "a", 1)
 	}
 	return err
 }

@@ -37,7 +37,7 @@ func refuse(w http.ResponseWriter, status int, code, message string) {
 }
 
 func publishTo(t *testing.T, url string) error {
-	store := cas.New(&bucket{memblob.OpenBucket(nil)})
+	store := cas.New(&bucket{objects: memblob.OpenBucket(nil)})
 	ref, err := store.Put(t.Context(), []byte("x\n1\n"))
 	if err != nil {
 		t.Fatal(err)

@@ -26,6 +26,7 @@ import (
 
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/kernel/raw"
+	"github.com/weir-ml/weir/internal/wait/readahead"
 )
 
 const (
@@ -201,11 +202,16 @@ func (s Store) Missing(ctx context.Context, digests []string) (missing []string,
 		if err := CheckDigest(digest); err != nil {
 			return nil, err
 		}
-		exists, err := s.blobs.Touch(ctx, Prefix+digest)
-		if err != nil {
-			return nil, err
-		}
-		if !exists {
+	}
+	exists := make([]bool, len(digests)) // A bucket touches an old object by copying it, which takes memory.
+	if err := readahead.Each(ctx, len(digests), readahead.AtMost(ChunkBytes), func(ctx context.Context, i int) (err error) {
+		exists[i], err = s.blobs.Touch(ctx, Prefix+digests[i])
+		return err
+	}); err != nil {
+		return nil, err
+	}
+	for i, digest := range digests {
+		if !exists[i] {
 			missing = append(missing, digest)
 		}
 	}

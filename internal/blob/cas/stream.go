@@ -13,6 +13,7 @@ import (
 	"sync"
 
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/wait/readahead"
 )
 
 // Writer is an io.Writer that stores content of any length. It is not safe for concurrent use.
@@ -169,27 +170,15 @@ func (r *Reader) ReadAt(p []byte, offset int64) (n int, err error) {
 }
 
 // chunk returns the chunk with the given index. The caller must not modify it.
-func (r *Reader) chunk(index int) (_ []byte, err error) {
-	defer func() { err = r.store.noteDamage(r.ctx, r.digest, err) }() // An upload asks for the whole object first.
+func (r *Reader) chunk(index int) ([]byte, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if content, ok := r.cache[index]; ok {
 		return content, nil
 	}
-	digest := r.header.Chunks[index]
-	h, stored, err := r.store.read(r.ctx, digest)
-	if errors.Is(err, blob.ErrNotFound) {
-		return nil, damaged(r.digest, "chunk %s is missing", digest)
-	}
+	content, err := r.load(r.ctx, index)
 	if err != nil {
 		return nil, err
-	}
-	content, err := r.store.decodeLeaf(r.ctx, digest, h, stored)
-	if err != nil {
-		return nil, err
-	}
-	if want := min(ChunkBytes, r.header.Bytes-int64(index)*ChunkBytes); int64(len(content)) != want {
-		return nil, damaged(r.digest, "chunk %d has %d bytes, expected %d", index, len(content), want)
 	}
 	if len(r.cache) == maxCachedChunks {
 		// Reads are sequential or clustered, so evict the most distant chunk.
@@ -206,11 +195,37 @@ func (r *Reader) chunk(index int) (_ []byte, err error) {
 	return content, nil
 }
 
+// load reads and verifies a chunk, without the cache.
+func (r *Reader) load(ctx context.Context, index int) (_ []byte, err error) {
+	defer func() { err = r.store.noteDamage(ctx, r.digest, err) }() // An upload asks for the whole object first.
+	digest := r.header.Chunks[index]
+	h, stored, err := r.store.read(ctx, digest)
+	if errors.Is(err, blob.ErrNotFound) {
+		return nil, damaged(r.digest, "chunk %s is missing", digest)
+	}
+	if err != nil {
+		return nil, err
+	}
+	content, err := r.store.decodeLeaf(ctx, digest, h, stored)
+	if err != nil {
+		return nil, err
+	}
+	if want := min(ChunkBytes, r.header.Bytes-int64(index)*ChunkBytes); int64(len(content)) != want {
+		return nil, damaged(r.digest, "chunk %d has %d bytes, expected %d", index, len(content), want)
+	}
+	return content, nil
+}
+
 // WriteTo writes the whole content to w, and then returns ErrDamaged if it did not match the digest.
 func (r *Reader) WriteTo(w io.Writer) (written int64, err error) {
 	hasher := sha256.New()
-	for index := 0; written < r.header.Bytes; index++ {
-		content, err := r.chunk(index)
+	read := func(ctx context.Context, index int) ([]byte, error) {
+		if len(r.header.Chunks) == 0 {
+			return r.chunk(index) // Open has cached it.
+		}
+		return r.load(ctx, index)
+	}
+	for content, err := range readahead.InOrder(r.ctx, int(numChunks(r.header.Bytes)), readahead.AtMost(ChunkBytes), read) {
 		if err != nil {
 			return written, err
 		}

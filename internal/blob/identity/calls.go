@@ -43,6 +43,11 @@ func (s *Store) Delete(ctx context.Context, key string) error {
 	return s.run(ctx, func(ctx context.Context, store blob.Store) error { return store.Delete(ctx, key) })
 }
 
+// DeleteBatch implements blob.BatchDeleter.
+func (s *Store) DeleteBatch(ctx context.Context, keys []string) error {
+	return s.run(ctx, func(ctx context.Context, store blob.Store) error { return blob.DeleteKeys(ctx, store, keys) })
+}
+
 // Create implements blob.Store.
 func (s *Store) Create(ctx context.Context, key string, content []byte) (bool, error) {
 	return call(ctx, s, func(ctx context.Context, store blob.Store) (bool, error) { return store.Create(ctx, key, content) })

@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/weir-ml/weir/internal/blob"
@@ -154,6 +155,12 @@ func (c *Client) Touch(ctx context.Context, key string) (bool, error) {
 // Delete implements blob.Store.
 func (c *Client) Delete(ctx context.Context, key string) error {
 	_, err := result[bool](ctx, c, "delete", key, nil)
+	return err
+}
+
+// DeleteBatch implements blob.BatchDeleter.
+func (c *Client) DeleteBatch(ctx context.Context, keys []string) error {
+	_, err := result[bool](ctx, c, "delete-batch", keys[0], []byte(strings.Join(keys, "\n")))
 	return err
 }
 

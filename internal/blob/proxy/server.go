@@ -9,7 +9,10 @@ import (
 	"io/fs"
 	"net/http"
 	"strconv"
+	"strings"
 	"sync"
+
+	"golang.org/x/sync/semaphore"
 
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/bucket"
@@ -17,8 +20,12 @@ import (
 )
 
 const (
-	// maxCalls bounds the concurrent calls that carry content, and thus the server's memory. Further calls wait.
-	maxCalls = 8
+	// maxHeldBytes bounds the content of concurrent calls, and thus the server's memory. Further calls wait.
+	maxHeldBytes = 8 * blockBytes
+	// maxCalls bounds the concurrent calls that carry content, however small.
+	maxCalls = 64
+	// maxBatchBytes bounds the keys of a batch, one per line.
+	maxBatchBytes = 2 << 20
 	// maxOpenObjects bounds the bucket objects that the server keeps open. When it is reached, all are forgotten.
 	maxOpenObjects = 64
 )
@@ -26,7 +33,7 @@ const (
 type server struct {
 	store   blob.Store
 	buckets *bucket.Policy
-	slots   chan struct{} // has one element per call that carries content
+	memory  *semaphore.Weighted // counts the bytes of maxHeldBytes
 	spool   spool
 
 	mu   sync.Mutex                // guards open
@@ -37,7 +44,10 @@ type server struct {
 // store is a blob.Streamer: large uploads pass through temporary files. These files take at most spoolBytes in total; 0
 // means no limit.
 func Handler(store blob.Store, buckets *bucket.Policy, spoolBytes int64) http.Handler {
-	return &server{store: store, buckets: buckets, slots: make(chan struct{}, maxCalls), spool: newSpool(spoolBytes), open: make(map[string]*bucket.Object)}
+	return &server{
+		store: store, buckets: buckets, memory: semaphore.NewWeighted(maxHeldBytes), spool: newSpool(spoolBytes),
+		open: make(map[string]*bucket.Object),
+	}
 }
 
 // content is a result that is sent as it is.
@@ -46,14 +56,25 @@ type content struct {
 	size int64
 }
 
+// heldBytes returns the share of maxHeldBytes that a call takes.
+func heldBytes(r *http.Request) int64 {
+	args := r.URL.Query()
+	size, err := strconv.ParseInt(args.Get("bytes"), 10, 64)
+	switch op := r.URL.Path; {
+	case r.ContentLength < 0, args.Has("digest"), op == "/verify", op == "/delete-batch":
+		return blockBytes
+	case r.ContentLength == 0 && err != nil:
+		return 0
+	}
+	return min(max(size, r.ContentLength, maxHeldBytes/maxCalls), blockBytes)
+}
+
 func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if r.ContentLength != 0 || r.URL.Query().Has("bytes") || r.URL.Query().Has("digest") || r.URL.Path == "/verify" {
-		select {
-		case s.slots <- struct{}{}:
-			defer func() { <-s.slots }()
-		case <-r.Context().Done():
+	if held := heldBytes(r); held > 0 {
+		if s.memory.Acquire(r.Context(), held) != nil {
 			return
 		}
+		defer s.memory.Release(held)
 	}
 	value, err := s.call(r)
 	if err != nil {
@@ -92,6 +113,12 @@ func (s *server) call(r *http.Request) (any, error) {
 		return s.store.Touch(ctx, key)
 	case "delete":
 		return true, s.store.Delete(ctx, key)
+	case "delete-batch":
+		lines, err := io.ReadAll(http.MaxBytesReader(nil, r.Body, maxBatchBytes))
+		if err != nil {
+			return nil, err
+		}
+		return true, blob.DeleteKeys(ctx, s.store, strings.SplitN(string(lines), "\n", blob.BatchKeys))
 	case "find":
 		return s.buckets.Find(ctx, key)
 	case "below":

@@ -42,7 +42,8 @@ func TestKeysOutsideTheScopeDoNotExist(t *testing.T) {
 			t.Errorf("%s: get %v, list %v, touch %v; want readable %v", key, err, listed, touched, want.read)
 		}
 		_, createErr := store.Create(ctx, key, nil)
-		for _, err := range []error{createErr, store.Put(ctx, key, nil), store.PutUnsynced(ctx, key, nil), store.Delete(ctx, key)} {
+		batchErr := blob.DeleteKeys(ctx, store, []string{"checkpoints/1/y", key})
+		for _, err := range []error{createErr, batchErr, store.Put(ctx, key, nil), store.PutUnsynced(ctx, key, nil), store.Delete(ctx, key)} {
 			if (err == nil) != want.write {
 				t.Errorf("%s: write returned %v; want writable %v", key, err, want.write)
 			}

@@ -187,5 +187,15 @@ func (s *Store) Delete(ctx context.Context, key string) error {
 	return s.blobs.Delete(ctx, key)
 }
 
+// DeleteBatch implements blob.BatchDeleter. It deletes nothing unless all keys are writable.
+func (s *Store) DeleteBatch(ctx context.Context, keys []string) error {
+	for _, key := range keys {
+		if err := s.checkWrite(key); err != nil {
+			return err
+		}
+	}
+	return blob.DeleteKeys(ctx, s.blobs, keys)
+}
+
 // Close does nothing, because s does not own the underlying store.
 func (s *Store) Close() error { return nil }
