@@ -26,7 +26,9 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/dataloader/source"
+	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/bucket"
+	"github.com/weir-ml/weir/internal/blob/digestcache"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/text/glob"
 	"github.com/weir-ml/weir/workflow"
@@ -497,6 +499,17 @@ func hashFile(ctx context.Context, path string, hashedEarly *atomic.Int64) (*wei
 		return nil, err
 	}
 	defer file.Close() // read-only
+	var cached digestcache.Entry
+	if file.Size() >= digestcache.MinBytes {
+		if store, err := openUserCache(ctx); err == nil { // Without it, every submission reads the file.
+			defer store.Close()
+			cached = digestcache.Find(ctx, store, path, file)
+		}
+	}
+	if cached.Digest != "" {
+		found.Sha256, found.Bytes = cached.Digest, uint64(file.Size())
+		return found, nil
+	}
 	if hashedEarly != nil && hashedEarly.Add(file.Size()) > maxHashedEarly {
 		found.Bytes = uint64(file.Size())
 		return found, nil
@@ -508,7 +521,19 @@ func hashFile(ctx context.Context, path string, hashedEarly *atomic.Int64) (*wei
 	}
 	found.Sha256 = hex.EncodeToString(hash.Sum(nil))
 	found.Bytes = uint64(n)
+	if n == file.Size() {
+		cached.Save(ctx, found.Sha256)
+	}
 	return found, nil
+}
+
+// openUserCache opens the store in which this user's submissions remember the digests of files.
+func openUserCache(ctx context.Context) (blob.Store, error) {
+	dir, err := os.UserCacheDir()
+	if err != nil {
+		return nil, err
+	}
+	return blob.Open(ctx, blob.DirectoryURL(filepath.Join(dir, "weir", "inputs")))
 }
 
 // checkFormats verifies that every table file that a step reads has an extension of a known format, or is Parquet.

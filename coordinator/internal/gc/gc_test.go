@@ -163,7 +163,7 @@ func TestEveryPrefixHasARule(t *testing.T) {
 		deleted := []string{
 			"models/m/removed/model.json", "models/m/removed/weights", "models/m/failed/weights", "logs/deployment/gone/1/a",
 			"logs/deployment/up/1/a", "logs/pool/shared/1/a", "logs/pool/gone/1/a", "requests/up/1", "results/a", "profiles/1/a", "check/a", "cluster/checks/a",
-			"decoded/default/unused/000000", "decoded/default/unused/index",
+			"digests/files/a", "decoded/default/unused/000000", "decoded/default/unused/index",
 		}
 		for number, list := range map[uint64]*[]string{1: &kept, 2: &kept, 3: &deleted, 4: &deleted} {
 			for _, prefix := range runPrefixes {

@@ -117,7 +117,8 @@ func (p *pass) unitOf(key string, mlflowTeams map[string]string) unit {
 
 // IsCache reports whether the loss of an object only repeats some work.
 func IsCache(key string) bool {
-	return strings.HasPrefix(key, "results/") || strings.HasPrefix(key, "profiles/") || strings.HasPrefix(key, scope.Decoded)
+	return strings.HasPrefix(key, "results/") || strings.HasPrefix(key, "profiles/") || strings.HasPrefix(key, cas.DigestsPrefix) ||
+		strings.HasPrefix(key, scope.Decoded)
 }
 
 // unitOfModel returns a unit that is kept as long as the model version with the given prefix.

@@ -18,6 +18,7 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/coordinator/internal/broker"
 	"github.com/weir-ml/weir/dataloader/source"
+	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/wait"
@@ -42,6 +43,8 @@ type Recorder struct {
 	SingleUser bool
 	// Store writes content on behalf of the team.
 	Store func(context.Context, *weirv1.StoreObjectsRequest) error
+	// Digests, if not nil, remembers the digests of files. It serves all teams, because a lookup needs the open file.
+	Digests blob.Store
 }
 
 // Check returns the current files of an input, without digests, or an error if the cluster cannot read them in place.
@@ -82,7 +85,7 @@ const (
 )
 
 // Record returns the current files of an input with their digests. It stores the small ones, and those that a node lacks.
-// It reads every file, and may take hours.
+// It reads those and every large file that is new or has changed, and may take hours.
 func (r Recorder) Record(ctx context.Context, input workflow.NeededFile) (Recording, error) {
 	for attempt := 1; ; attempt++ {
 		recording, err := r.record(ctx, input)

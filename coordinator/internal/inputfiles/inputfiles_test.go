@@ -29,7 +29,9 @@ import (
 func serveBucket(t *testing.T, objects map[string]string) string {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !r.URL.Query().Has("list-type") {
-			http.ServeContent(w, r, "", time.Unix(1e9, 0), strings.NewReader(objects[strings.TrimPrefix(r.URL.Path, "/data/")]))
+			content := objects[strings.TrimPrefix(r.URL.Path, "/data/")]
+			w.Header().Set("ETag", `"`+content[:min(len(content), 1)]+`"`) // The first byte stands for the version.
+			http.ServeContent(w, r, "", time.Unix(1e9, 0), strings.NewReader(content))
 			return
 		}
 		type object struct{ Key, LastModified, Size string }
@@ -68,6 +70,28 @@ func TestBucketIsReadUnderThePolicyOfTheTeam(t *testing.T) {
 	restricted := Recorder{Access: source.Access{Buckets: &bucket.Policy{Team: "ads"}}}
 	if _, err := restricted.Record(t.Context(), input); !bucket.IsAccessError(err) {
 		t.Errorf("a bucket that the team may not read: %v", err)
+	}
+}
+
+func TestObjectIsReadOncePerVersion(t *testing.T) {
+	objects := make(map[string]string)
+	input := workflow.NeededFile{Path: "s3://data/logs/" + serveBucket(t, objects)}
+	digests, err := blob.Open(t.Context(), "mem://")
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := Recorder{Access: source.Access{Buckets: &bucket.Policy{AnyEndpoint: true}}, Digests: digests}
+	rest := strings.Repeat("1\n", 1<<19)
+	for _, step := range []struct{ served, want string }{
+		{"a1", "a1"},
+		{"a2", "a1"}, // Only a reader of the content could tell the difference.
+		{"b2", "b2"},
+	} {
+		objects["logs/a.csv"] = step.served + rest
+		recording, err := r.Record(t.Context(), input)
+		if err != nil || recording.Files[0].Sha256 != cas.Digest([]byte(step.want+rest)) || recording.Files[0].Bytes != uint64(2+len(rest)) {
+			t.Errorf("serving %s: got %v, %v; want the digest of %s", step.served, recording.Files, err, step.want)
+		}
 	}
 }
 

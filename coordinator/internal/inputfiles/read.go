@@ -15,6 +15,7 @@ import (
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/blob/digestcache"
 )
 
 // concurrentFiles is the number of files that are read at a time. It hides some latency, and leaves the leader its CPUs.
@@ -45,6 +46,11 @@ func (r Recorder) read(ctx context.Context, file *weirv1.InputFile) error {
 		return fmt.Errorf("%s %w", file.Path, errChanged)
 	}
 	file.Bytes = uint64(content.Size())
+	cached := digestcache.Find(ctx, r.Digests, file.Path, content)
+	if cached.Digest != "" && !file.Stored {
+		file.Sha256 = cached.Digest
+		return nil
+	}
 	hash := sha256.New()
 	var chunks []string
 	buffer := make([]byte, min(content.Size(), cas.ChunkBytes))
@@ -68,6 +74,9 @@ func (r Recorder) read(ctx context.Context, file *weirv1.InputFile) error {
 		return fmt.Errorf("%s %w", file.Path, errChanged)
 	}
 	file.Sha256 = hex.EncodeToString(hash.Sum(nil))
+	if cached.Digest != file.Sha256 {
+		cached.Save(ctx, file.Sha256)
+	}
 	if len(chunks) <= 1 {
 		return nil
 	}

@@ -29,6 +29,7 @@ type Object struct {
 	key         string
 	size        int64
 	modified    time.Time
+	version     string       // see versionOf; empty if unknown
 	checksum    checksum.Sum // only for an object of the blob store
 	usesTeamKey bool         // whether the object is read with Policy.Credentials
 	// ctx cancels reads. It is a field because io.Reader and io.ReaderAt take no context.
@@ -106,7 +107,7 @@ func (o *Object) stat() error {
 	return retry(o.ctx, func(ctx context.Context, _ func(size int64)) error {
 		attributes, err := attributesOf(ctx, o.objects, o.key)
 		if err == nil {
-			o.size, o.modified = attributes.Size, attributes.ModTime
+			o.size, o.modified, o.version = attributes.Size, attributes.ModTime, versionOf(attributes)
 			o.checksum = checksum.Sum(attributes.Metadata[checksumKey])
 		}
 		return err
@@ -115,6 +116,14 @@ func (o *Object) stat() error {
 
 // ModTime returns the modification time that the object had when it was opened.
 func (o *Object) ModTime() time.Time { return o.modified }
+
+// Version returns a string that identifies the content that the object had when it was opened, or "" if it is unknown.
+func (o *Object) Version() string {
+	if o.version == "" {
+		return ""
+	}
+	return fmt.Sprintf("%s %d %d", o.version, o.size, o.modified.UnixNano())
+}
 
 // isBucketMissing reports whether the bucket does not exist. S3 returns the same error for a missing object and a
 // missing bucket.

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"path"
 	"slices"
+	"strings"
 )
 
 // Member is a regular file of a stored directory, or a stored file itself.
@@ -17,6 +18,9 @@ type Member struct {
 	Name    string
 	Content *io.SectionReader
 	mode    int64
+	// archive is the directory that has the file at position in its index, or nil.
+	archive  *indexedArchive
+	position int
 }
 
 // ErrNotPlain is returned for a directory that is not an archive of regular files.
@@ -31,7 +35,10 @@ func (s Store) Members(ctx context.Context, f File) ([]Member, error) {
 	if !f.Folder {
 		return []Member{{Name: f.Name, Content: io.NewSectionReader(r, 0, r.Size()), mode: 0o644}}, nil
 	}
-	var members []Member
+	members := s.indexedMembers(ctx, r)
+	if members != nil {
+		return members, nil
+	}
 	for archive := tar.NewReader(r); ; {
 		header, err := archive.Next()
 		switch {
@@ -50,28 +57,44 @@ func (s Store) Members(ctx context.Context, f File) ([]Member, error) {
 }
 
 // PutMembers stores a directory with the given files, as Archive would write it. Of several files with one name, it
-// takes the last.
+// takes the last. If the first files by name are also the first of a directory that PutMembers has stored, it does not read
+// them.
 func (s Store) PutMembers(ctx context.Context, name string, members []Member) (File, error) {
 	byName := make(map[string]Member, len(members))
 	for _, member := range members {
 		byName[member.Name] = member
 	}
-	w := s.Writer(ctx)
+	members = slices.SortedFunc(maps.Values(byName), func(a, b Member) int { return strings.Compare(a.Name, b.Name) })
+	w, index, err := s.resumeArchive(ctx, members)
+	if err != nil {
+		return File{}, err
+	}
 	archive := tar.NewWriter(w)
-	for _, name := range slices.Sorted(maps.Keys(byName)) {
-		member := byName[name]
+	for _, member := range members[len(index):] {
 		size := member.Content.Size()
-		header := &tar.Header{Typeflag: tar.TypeReg, Name: name, Size: size, Mode: member.mode, ModTime: ArchiveTime, Format: tar.FormatPAX}
+		header := &tar.Header{Typeflag: tar.TypeReg, Name: member.Name, Size: size, Mode: member.mode, ModTime: ArchiveTime, Format: tar.FormatPAX}
 		if err := archive.WriteHeader(header); err != nil {
 			return File{}, err
 		}
+		entry := indexEntry{Name: []byte(member.Name), Offset: w.bytes, Bytes: size, Mode: member.mode}
 		if _, err := io.Copy(archive, io.NewSectionReader(member.Content, 0, size)); err != nil {
 			return File{}, err
 		}
+		if err := archive.Flush(); err != nil {
+			return File{}, err
+		}
+		entry.End = w.bytes
+		if entry.Hash, err = w.hashState(); err != nil {
+			return File{}, err
+		}
+		index = append(index, entry)
 	}
 	if err := archive.Close(); err != nil {
 		return File{}, err
 	}
 	ref, err := w.Close()
+	if err == nil && ref.Bytes > ChunkBytes {
+		s.putIndex(ctx, ref.Digest, index)
+	}
 	return File{Name: name, Folder: true, Digest: ref.Digest, Bytes: ref.Bytes}, err
 }

@@ -253,6 +253,14 @@ type writerState struct {
 
 // State serializes the Writer's progress, so that another process can continue with Resume.
 func (w *Writer) State() ([]byte, error) {
+	sum, err := w.hashState()
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(writerState{w.bytes, w.chunks, sum, w.buffer})
+}
+
+func (w *Writer) hashState() ([]byte, error) {
 	hash, ok := w.hasher.(encoding.BinaryMarshaler)
 	if !ok {
 		return nil, errors.New("object: the hash state cannot be saved")
@@ -261,7 +269,7 @@ func (w *Writer) State() ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("object: save the hash state: %w", err)
 	}
-	return json.Marshal(writerState{w.bytes, w.chunks, sum, w.buffer})
+	return sum, nil
 }
 
 // Resume returns a Writer that continues from a saved State. It fails if any chunk has been deleted since.
@@ -281,6 +289,11 @@ func (s Store) Resume(ctx context.Context, state []byte) (*Writer, error) {
 	if len(missing) > 0 {
 		return nil, fmt.Errorf("object: %d of %d chunks are missing", len(missing), len(saved.Chunks))
 	}
+	return s.restore(ctx, saved)
+}
+
+// restore returns a Writer with a state whose chunks are stored.
+func (s Store) restore(ctx context.Context, saved writerState) (*Writer, error) {
 	w := s.Writer(ctx)
 	hash, ok := w.hasher.(encoding.BinaryUnmarshaler)
 	if !ok {

@@ -38,7 +38,7 @@ func (c *call) recorder() inputfiles.Recorder {
 		store = c.content().StoreOwned
 	}
 	access := ownership.AccessOfRun(c.Term, &weirv1.Run{Team: c.Team()})
-	return inputfiles.Recorder{Access: access, Nodes: c.files, SingleUser: c.Config().Development, Store: store}
+	return inputfiles.Recorder{Access: access, Nodes: c.files, SingleUser: c.Config().Development, Store: store, Digests: c.Blobs()}
 }
 
 // pathInputs returns the inputs whose files can change, which excludes the outputs of steps.
