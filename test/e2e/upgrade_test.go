@@ -54,7 +54,7 @@ func (p *controlPlane) runsSnapshot() []byte {
 		response, err := p.client.Control().GetRun(p.t.Context(), &weirv1.GetRunRequest{Run: run.Id})
 		if err == nil {
 			for _, step := range response.Run.Steps {
-				step.Reason = "" // The reason for waiting is computed by each leader and is not part of the replicated state.
+				step.Reason, step.Ledger = "", nil // Each leader computes them; they are not part of the replicated state.
 			}
 			// Early releases return messages in their stored wording.
 			content, err = proto.MarshalOptions{Deterministic: true}.MarshalAppend(content, wording.Response(response.Run))
