@@ -83,13 +83,14 @@ func Append(dst []byte, keys []uint64, values []float32, order []uint32, dimensi
 	return dst, nil
 }
 
-// File is a view of the content of a row file. It is immutable.
+// File is a view of the content of a row file. Only Set.Index modifies it.
 type File struct {
 	dimension int
 	keys      []uint64
 	values    []float32
 	packed    []uint16 // replaces values if decode is not nil
 	decode    func(dst []float32, src []uint16)
+	starts    []uint32 // the first row of each of some equal ranges of keys, and the number of rows; see Set.Index
 }
 
 // Parse returns a view of content. It reads only the header; Table.Open also verifies the rest.
@@ -183,21 +184,98 @@ type Set []*File
 
 // ReadRows implements model.RowReader. It fails for a key whose file is nil.
 func (s Set) ReadRows(_ context.Context, dst []float32, keys []uint64, unknown func(index int)) error {
-	for i, key := range keys {
-		p := sparse.Partition(key, len(s))
-		f := s[p]
-		if f == nil {
-			return fmt.Errorf("rowfile: file %d is not loaded", p)
+	for first := 0; first < len(keys); first += searchedKeys {
+		some := keys[first:min(first+searchedKeys, len(keys))]
+		var files [searchedKeys]*File
+		var rows [searchedKeys]int
+		if err := s.findAll(some, &files, &rows); err != nil {
+			return err
 		}
-		row := dst[i*f.dimension : (i+1)*f.dimension]
-		if index := f.Find(key); index >= 0 {
-			f.Row(row, index)
-		} else {
-			clear(row)
-			unknown(i)
+		for i, f := range files[:len(some)] {
+			row := dst[(first+i)*f.dimension:][:f.dimension]
+			if rows[i] >= 0 {
+				f.Row(row, rows[i])
+			} else {
+				clear(row)
+				unknown(first + i)
+			}
 		}
 	}
 	return nil
+}
+
+// Index speeds up lookups with one byte of memory per 16 rows: a search then begins in or next to the cache line of its key.
+// It reads all keys, and must precede the lookups.
+func (s Set) Index() {
+	const rowsPerRange = 64
+	for _, f := range s {
+		ranges := len(f.keys)/rowsPerRange + 1
+		f.starts = make([]uint32, ranges+1)
+		for _, key := range f.keys {
+			f.starts[sparse.Partition(key*uint64(len(s)), ranges)+1]++
+		}
+		for i := range ranges {
+			f.starts[i+1] += f.starts[i]
+		}
+	}
+}
+
+// guess returns the likely row of a key, given its position in the file's range of keys as a fraction of 2⁶⁴.
+func (f *File) guess(position uint64) int {
+	if f.starts == nil {
+		return sparse.Partition(position, len(f.keys))
+	}
+	i, within := bits.Mul64(position, uint64(len(f.starts)-1))
+	return min(int(f.starts[i])+sparse.Partition(within, int(f.starts[i+1]-f.starts[i])), len(f.keys)-1)
+}
+
+// searchedKeys is the number of keys that a Set searches together, so that their cache misses overlap.
+const searchedKeys = 64
+
+// findAll sets the file of each key, and the result of its Find. Keys are hashes, so the distance between two keys predicts
+// the number of rows between them. Each correction by that number reduces the error of a guess to about its square root.
+func (s Set) findAll(keys []uint64, files *[searchedKeys]*File, rows *[searchedKeys]int) error {
+	const corrections = 3
+	var densities [searchedKeys]float64 // rows per unit of keys
+	for i, key := range keys {
+		p := sparse.Partition(key, len(s))
+		if files[i] = s[p]; s[p] == nil {
+			return fmt.Errorf("rowfile: file %d is not loaded", p)
+		}
+		rows[i], densities[i] = s[p].guess(key*uint64(len(s))), float64(len(s[p].keys)*len(s))*0x1p-64
+	}
+	for range corrections {
+		for i, key := range keys {
+			if sorted := files[i].keys; len(sorted) > 0 {
+				distance := int(float64(int64(key-sorted[rows[i]])) * densities[i])
+				rows[i] = min(max(rows[i]+distance, 0), len(sorted)-1)
+			}
+		}
+	}
+	for i, key := range keys {
+		rows[i] = findNear(files[i].keys, key, rows[i])
+	}
+	return nil
+}
+
+// findNear is findKey, but faster if the key's position is close to guess.
+func findNear(keys []uint64, key uint64, guess int) int {
+	const reach = 4
+	if guess < reach || guess+reach > len(keys) {
+		return findKey(keys, key)
+	}
+	near, below := (*[2 * reach]uint64)(keys[guess-reach:]), uint64(0)
+	for _, other := range near { // It counts, because a branch would be unpredictable.
+		_, isBelow := bits.Sub64(other, key, 0)
+		below += isBelow
+	}
+	switch {
+	case below == 0 || below == 2*reach:
+		return findKey(keys, key)
+	case near[below] == key:
+		return guess - reach + int(below)
+	}
+	return -1
 }
 
 // Slice decodes the rows [first, end) into dst, and returns it. dst.Keys refers to the file.

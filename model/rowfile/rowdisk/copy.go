@@ -23,9 +23,11 @@ type Copy struct {
 	// Dir is the directory of scratch files. It defaults to os.TempDir.
 	Dir string
 
-	mu       sync.Mutex // guards the following fields; lookups wait for it while the table is streamed
-	expected filter     // nil if all rows are kept
-	mapped   *mapping   // nil before the first lookup
+	allocate sync.Once // creates expected
+
+	mu       sync.RWMutex // guards the following fields; lookups wait for it while the table is streamed
+	expected filter       // nil if all rows are kept; readers of mu may set bits atomically until mapped is set
+	mapped   *mapping     // nil before the first lookup
 }
 
 // mapping holds the files of a Copy. They are unmapped when it is no longer reachable.
@@ -34,24 +36,32 @@ type mapping struct {
 	holds filter // nil if it has all rows
 }
 
-// Expect announces keys that will be looked up. It has no effect after the first lookup.
+// Bytes returns the size of the table with float32 values.
+func (c *Copy) Bytes() int64 { return rowfile.TableBytes(c.Rows, c.Dimension) }
+
+// Expect announces keys that will be looked up. It has no effect after the first lookup. It is safe for concurrent use.
 func (c *Copy) Expect(keys []uint64) { c.expect(keys, c.Rows/4) }
 
 // ExpectOnly is Expect for a caller that announces all keys at once. Its memory depends on them instead of the table.
 func (c *Copy) ExpectOnly(keys []uint64) { c.expect(keys, int64(len(keys))) }
 
 func (c *Copy) expect(keys []uint64, filterWords int64) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.mapped != nil {
+	c.allocate.Do(func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if c.mapped == nil {
+			c.expected = make(filter, min(filterWords+1, maxFilterWords))
+		}
+	})
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	if c.mapped != nil || c.expected == nil {
 		return
 	}
-	if c.expected == nil {
-		c.expected = make(filter, min(filterWords+1, maxFilterWords))
-	}
 	for _, key := range keys {
-		word, mask := c.expected.locate(key)
-		*word |= mask
+		if word, mask := c.expected.locate(key); atomic.LoadUint64(word)&mask != mask {
+			atomic.OrUint64(word, mask)
+		}
 	}
 }
 
@@ -66,6 +76,12 @@ func (c *Copy) ReadRows(ctx context.Context, dst []float32, keys []uint64, unkno
 }
 
 func (c *Copy) mappingFor(ctx context.Context, keys []uint64) (*mapping, error) {
+	c.mu.RLock()
+	m := c.mapped
+	c.mu.RUnlock()
+	if m != nil && (m.holds == nil || !slices.ContainsFunc(keys, m.holds.lacks)) {
+		return m, nil
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.expected != nil && slices.ContainsFunc(keys, c.expected.lacks) {
@@ -87,7 +103,7 @@ func (c *Copy) mappingFor(ctx context.Context, keys []uint64) (*mapping, error) 
 func (c *Copy) Sort(ctx context.Context, emit func(i int, content []byte) error) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	s := sorter{dir: c.Dir, dimension: c.Dimension, files: rowfile.NumFiles(c.Rows, c.Dimension), fanOut: maxBuckets, threads: Threads(), emit: emit}
+	s := c.sorter(emit)
 	if c.mapped != nil {
 		return s.sort(ctx, c.Source(ctx), 0, s.files)
 	}
@@ -111,8 +127,13 @@ func (c *Copy) Sort(ctx context.Context, emit func(i int, content []byte) error)
 // load streams the table, and sorts only the expected rows.
 func (c *Copy) load(ctx context.Context) (*mapping, error) {
 	return c.mapFiles(func(keep func(int, []byte) error) error {
-		return Sort(ctx, c.Dir, c.expected.apply(c.Source(ctx)), c.Dimension, rowfile.NumFiles(c.Rows, c.Dimension), keep)
+		s := c.sorter(keep)
+		return s.sort(ctx, c.expected.apply(c.Source(ctx)), 0, s.files)
 	})
+}
+
+func (c *Copy) sorter(emit func(i int, content []byte) error) *sorter {
+	return &sorter{dir: c.Dir, dimension: c.Dimension, files: rowfile.NumFiles(c.Rows, c.Dimension), fanOut: maxBuckets, threads: Threads(), emit: emit}
 }
 
 // mapFiles maps the files of the expected rows, which write passes to keep, possibly concurrently. It concatenates the
@@ -148,6 +169,7 @@ func (c *Copy) mapFiles(write func(keep func(i int, content []byte) error) error
 			return nil, err
 		}
 	}
+	m.files.Index()
 	return m, nil
 }
 
