@@ -1,11 +1,12 @@
 package evaluation
 
 import (
-	"cmp"
 	"fmt"
 	"iter"
 	"math"
 	"slices"
+
+	"github.com/weir-ml/weir/model/sparse"
 )
 
 // ranked is a record in the ranking of one class against all others.
@@ -24,19 +25,36 @@ type ranking struct {
 // rank sorts the records by their score for a class. If there are only two classes, it must be the second class.
 func (r *Records) rank(class int) ranking {
 	k, width := ranking{records: make([]ranked, len(r.list))}, r.width()
-	for i, record := range r.list {
-		k.records[i] = ranked{r.scores[i*width+class%width], record.Weight, int32(i), int(record.Label) == class}
+	score := func(i int) float64 { return r.scores[i*width+class%width] }
+	for position, i := range ascending(len(r.list), func(i int) float64 { return -score(i) }) {
+		record := &r.list[i]
+		k.records[position] = ranked{score(int(i)), record.Weight, int32(i), int(record.Label) == class}
 	}
-	slices.SortFunc(k.records, func(a, b ranked) int {
-		if a.score != b.score {
-			return cmp.Compare(b.score, a.score)
-		}
-		return int(a.record - b.record)
-	})
 	for c := range k.cuts() { // Summing in this order makes the last rates exactly 1.
 		k.negatives, k.positives = c.negatives, c.positives
 	}
 	return k
+}
+
+// ascending returns the indexes below n, by ascending value and then by index. No value may be NaN. It uses a radix sort, which
+// is several times faster than comparisons.
+func ascending(n int, value func(i int) float64) []uint32 {
+	keys, order := make([]uint64, n), make([]uint32, n)
+	for i := range keys {
+		x := value(i)
+		keys[i], order[i] = math.Float64bits(x)|1<<63, uint32(i) // -0 equals 0.
+		if x < 0 {
+			keys[i] = ^keys[i]
+		}
+	}
+	sparse.SortKeys(keys, order)
+	for first, end := 0, 0; first < n; first = end {
+		for end < n && keys[end] == keys[first] {
+			end++
+		}
+		slices.Sort(order[first:end])
+	}
+	return order
 }
 
 // cut selects the first end records of a ranking, which are those whose score is at least threshold.

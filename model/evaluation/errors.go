@@ -1,7 +1,6 @@
 package evaluation
 
 import (
-	"cmp"
 	"math"
 	"slices"
 )
@@ -16,10 +15,9 @@ var quantileLevels = []float64{0, 0.01, 0.05, 0.25, 0.5, 0.75, 0.95, 0.99, 1}
 // sortedBy returns the records in ascending order of key, with each record's key as its score.
 func (r *Records) sortedBy(key func(i int) float64) []ranked {
 	sorted := make([]ranked, len(r.list))
-	for i, record := range r.list {
-		sorted[i] = ranked{score: key(i), weight: record.Weight, record: int32(i)}
+	for position, i := range ascending(len(r.list), key) {
+		sorted[position] = ranked{score: key(int(i)), weight: r.list[i].Weight, record: int32(i)}
 	}
-	slices.SortFunc(sorted, func(a, b ranked) int { return cmp.Or(cmp.Compare(a.score, b.score), int(a.record-b.record)) })
 	return sorted
 }
 
