@@ -31,13 +31,13 @@ func (s *Set) Find(files [][]uint64, mayLackRecords bool) Overlap {
 	unsuspected := table.Empty()
 	isSuspect, unmatched := make([]bool, len(files)), 0
 	for i, fingerprints := range files {
-		table.addAll(fingerprints)
 		file := table.Empty().addAll(fingerprints)
+		table.join(file)
 		isSuspect[i] = file.Overlap() > 0
 		if isSuspect[i] {
 			unmatched += file.byCount[0]
 		} else {
-			unsuspected.addAll(fingerprints)
+			unsuspected.join(file)
 		}
 	}
 	o := Overlap{Count: table.Overlap(), IsEstimate: s.IsSample(), IsAllMatched: table.IsAllMatched()}
@@ -68,6 +68,14 @@ func (p *Probe) addAll(fingerprints []uint64) *Probe {
 		p.Add(fingerprint)
 	}
 	return p
+}
+
+// join adds the records of another probe of the same set.
+func (p *Probe) join(other *Probe) {
+	p.records += other.records
+	for count, records := range other.byCount {
+		p.byCount[count] += records
+	}
 }
 
 // isRare is the result of Probe.Add.
