@@ -58,11 +58,11 @@ func (m *Model) NewEvaluation() *Evaluation {
 	return e
 }
 
-// Use makes the evaluation compute outputs with a network; see Workspace.Use.
-func (e *Evaluation) Use(n Network) { e.workspace.Use(n) }
-
-// Unknown marks the rows of the batches' shared table whose values the model never saw in training.
+// Unknown marks the rows of the next batches' table whose values the model never saw in training.
 func (e *Evaluation) Unknown(rows []bool) { e.isUnknown = rows }
+
+// UnknownShare returns the fraction of the categorical values so far that Unknown has marked, or 0 if there are none.
+func (e *Evaluation) UnknownShare() float64 { return float64(e.unknown) / float64(max(e.values, 1)) }
 
 // Observe makes Add pass each batch to visit, with the groups that the metrics use, the values of Model.Predict, and the
 // predicted classes. visit may change the classes, as a Decision requires. It must not retain its arguments.
@@ -71,15 +71,21 @@ func (e *Evaluation) Observe(visit func(b Batch, predictions []float32, classes 
 }
 
 // Add adds the records of b. Losses are summed per batch first, so the batch size affects rounding. Either all batches
-// have weights or none. If the model has a group category, all batches must share one table. Only a Network can fail.
+// have weights or none. If the model has a group category, all batches must share one table. It fails for a model that needs a Network.
 func (e *Evaluation) Add(params []float32, b Batch) error {
 	if b.Rows == 0 {
 		return nil
 	}
-	outputs, err := e.model.infer(e.workspace, params, b)
-	if err != nil {
-		return err
+	outputs, err := e.model.Infer(e.workspace, params, b)
+	if err == nil {
+		e.AddInferred(b, outputs)
 	}
+	return err
+}
+
+// AddInferred is Add for a batch that is not empty, given the result of Model.Infer, which it may overwrite. It does not
+// read b.Table.
+func (e *Evaluation) AddInferred(b Batch, outputs []float32) {
 	switch {
 	case e.model.ownLoss:
 		e.addOwnLosses(outputs)
@@ -88,7 +94,6 @@ func (e *Evaluation) Add(params []float32, b Batch) error {
 	default:
 		e.addOutputs(b, outputs)
 	}
-	return nil
 }
 
 // addOutputs adds a batch with one label, given the outputs of the last layer, which it may overwrite.
@@ -270,7 +275,7 @@ func (e *Evaluation) Metrics() map[string]float64 {
 	}
 	metrics := make(map[string]float64)
 	if e.values > 0 {
-		metrics["unknown_share"] = float64(e.unknown) / float64(e.values)
+		metrics["unknown_share"] = e.UnknownShare()
 	}
 	mean := e.loss / e.weight
 	if e.model.loss.metrics == regressionMetrics {

@@ -103,7 +103,7 @@ func (m *Model) Predict(ws *Workspace, params []float32, b Batch, out []float32)
 	if b.Rows == 0 {
 		return nil
 	}
-	outputs, err := m.infer(ws, params, b)
+	outputs, err := m.Infer(ws, params, b)
 	if err != nil {
 		return err
 	}
@@ -117,7 +117,7 @@ func (m *Model) Score(ws *Workspace, params []float32, b Batch) (loss float64, o
 	if b.Rows == 0 {
 		return 0, nil, nil
 	}
-	if outputs, err = m.infer(ws, params, b); err != nil {
+	if outputs, err = m.Infer(ws, params, b); err != nil {
 		return 0, nil, err
 	}
 	return m.evalLoss(m.loss, ws, b, outputs, resize(&ws.deltas[0], len(outputs))), outputs, nil

@@ -35,8 +35,8 @@ var ErrNoNetwork = errors.New("the model has no ONNX graph and runs only in its 
 // Use makes the workspace compute outputs with a network, which holds the parameters. nil selects the model's layers.
 func (ws *Workspace) Use(n Network) { ws.network = n }
 
-// infer returns the last layer's outputs in inference mode, in a buffer of ws.
-func (m *Model) infer(ws *Workspace, params []float32, b Batch) ([]float32, error) {
+// Infer returns the last layer's outputs in inference mode, in a buffer of ws.
+func (m *Model) Infer(ws *Workspace, params []float32, b Batch) ([]float32, error) {
 	if m.whole != nil {
 		return m.inferTask(ws, params, b)
 	}

@@ -30,9 +30,12 @@ func TestNetworkReplacesLayers(t *testing.T) {
 	b := Batch{Rows: 2, Features: []float32{1, -2, 0.5, 3}, Labels: []int32{0, 2}}
 
 	metrics := func(params []float32, n Network) (map[string]float64, error) {
-		e := m.NewEvaluation()
-		e.Use(n)
-		err := e.Add(params, b)
+		e, ws := m.NewEvaluation(), NewWorkspace()
+		ws.Use(n)
+		outputs, err := m.Infer(ws, params, b)
+		if err == nil {
+			e.AddInferred(b, outputs)
+		}
 		return e.Metrics(), err
 	}
 	want, err := metrics(otherParams, nil)

@@ -17,6 +17,9 @@ const (
 	predictedRows = 256
 	// maxNamedRows is the number of embedding lookups after which a block ends early, since lists can be very long.
 	maxNamedRows = 1 << 16
+	// minRepeatingRows is the number of records from which finding their repeated keys costs less than looking them up in a
+	// table that is not in memory.
+	minRepeatingRows = 64
 )
 
 // Predictor computes predictions from raw records: unnormalized numbers and strings. Serving and batch prediction both
@@ -81,6 +84,8 @@ type scratch struct {
 	batch     Batch
 	selection sparse.Selection
 	broadcast broadcast
+	lookup    Lookup
+	isUnknown []bool // the result of lookup
 
 	addUnknown func(index int) // appends to unknown; created once, because it escapes to the heap
 }
@@ -275,7 +280,23 @@ func (p *Predictor) lookupRows(ctx context.Context, c *scratch, r Records, first
 		}
 	}
 	c.unknown = c.unknown[:0]
+	if end-first >= minRepeatingRows && p.Bundle.RowReader != nil && len(p.Model.tables) <= 1 {
+		return end, p.readDistinctRows(ctx, c)
+	}
 	return end, p.readRows(ctx, c, end-first, c.addUnknown)
+}
+
+// readDistinctRows is readRows for a single table, but reads a repeated key once. It fills c.unknown.
+func (p *Predictor) readDistinctRows(ctx context.Context, c *scratch) (err error) {
+	if c.isUnknown, err = c.lookup.Load(ctx, p.Bundle.Table(), p.Model.dimension(), &c.batch, c.rowKeys, c.isUnknown); err != nil {
+		return err
+	}
+	for i, row := range c.batch.Categories {
+		if c.isUnknown[row] {
+			c.unknown = append(c.unknown, i)
+		}
+	}
+	return nil
 }
 
 // readRows sets the table of c.batch, whose categories are indices into c.rowKeys.

@@ -47,13 +47,18 @@ func (m *Model) NewRowsOf(table int, keys []uint64, values []float32) (*Rows, er
 // its index.
 func (r *Rows) Read(dst []float32, keys []uint64, unknown func(index int)) {
 	d := r.dimension
-	for i, key := range keys {
-		row := dst[i*d : (i+1)*d]
-		if index := r.index.Find(key); index >= 0 {
-			copy(row, r.values[index*d:])
-		} else {
-			clear(row)
-			unknown(i)
+	var slots [64]uint32 // The cache misses of so many keys overlap.
+	for first := 0; first < len(keys); first += len(slots) {
+		some := keys[first:min(first+len(slots), len(keys))]
+		r.index.FindAll(slots[:], some)
+		for i, slot := range slots[:len(some)] {
+			row := dst[(first+i)*d:][:d]
+			if slot != sparse.NoSlot {
+				copy(row, r.values[int(slot)*d:])
+			} else {
+				clear(row)
+				unknown(first + i)
+			}
 		}
 	}
 }

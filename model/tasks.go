@@ -86,9 +86,9 @@ func (m *Model) ForTask(i int) *Model {
 	return &view
 }
 
-// inferTask is infer for a view from ForTask.
+// inferTask is Infer for a view from ForTask.
 func (m *Model) inferTask(ws *Workspace, params []float32, b Batch) ([]float32, error) {
-	outputs, err := m.whole.infer(ws, params, b)
+	outputs, err := m.whole.Infer(ws, params, b)
 	if err != nil {
 		return nil, err
 	}

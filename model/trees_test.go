@@ -106,7 +106,7 @@ func TestTreesAreComparedByTheirOwnLoss(t *testing.T) {
 		schema.Target = &Feature{Offset: 2, Scale: 0.5}
 		linear, _ := New(Spec{}, schema)
 		a, b := trees.NewEvaluation(), linear.WithRegressionLoss(trees.RegressionLoss()).NewEvaluation()
-		a.Use(&treeNetwork{predictor: predictor})
+		a.workspace.Use(&treeNetwork{predictor: predictor})
 		batch := func(low, high float32) Batch {
 			return Batch{Rows: 20, Features: make([]float32, 20), Targets: slices.Repeat([]float32{low, high}, 10)}
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"sync"
 
 	"github.com/weir-ml/weir/checkpoint"
@@ -91,8 +92,8 @@ func (t *streamedTables) source(ctx context.Context, table int) rowdisk.Source {
 // stream passes the rows of a table to visit, which must not modify them, and returns their digest. The digest is nil if
 // visit returns false.
 func (t *streamedTables) stream(ctx context.Context, table int, visit func(*sparse.Rows) bool) (*sparse.Digest, error) {
-	dimension, digest := t.model.Tables()[table].Dimension, new(sparse.Digest)
-	var h sparse.Hasher
+	dimension := t.model.Tables()[table].Dimension
+	shares := make([]sparse.Digest, runtime.GOMAXPROCS(0)) // by thread
 	var hashing sync.WaitGroup
 	for partition := range t.manifest.Parts {
 		for rows, err := range t.manifest.Rows(ctx, t.store, table, partition) {
@@ -103,17 +104,26 @@ func (t *streamedTables) stream(ctx context.Context, table int, visit func(*spar
 				return nil, fmt.Errorf("checkpoint %s: embedding dimension mismatch: expected %d, got %d: %w",
 					t.manifest.Key(), dimension, rows.Width, checkpoint.ErrDamaged)
 			}
-			hashing.Go(func() {
-				for i, key := range rows.Keys {
-					h.Add(digest, key, rows.Row(i)[:dimension])
-				}
-			})
+			for thread := range shares {
+				hashing.Go(func() {
+					var h sparse.Hasher
+					var d sparse.Digest // The shares are in one cache line.
+					for i := len(rows.Keys) * thread / len(shares); i < len(rows.Keys)*(thread+1)/len(shares); i++ {
+						h.Add(&d, rows.Keys[i], rows.Row(i)[:dimension])
+					}
+					shares[thread].Join(d)
+				})
+			}
 			wantsMore := visit(rows)
 			hashing.Wait()
 			if !wantsMore {
 				return nil, nil
 			}
 		}
+	}
+	digest := new(sparse.Digest)
+	for _, share := range shares {
+		digest.Join(share)
 	}
 	return digest, nil
 }

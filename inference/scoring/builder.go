@@ -1,6 +1,8 @@
 package scoring
 
 import (
+	"slices"
+
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/model"
 )
@@ -52,5 +54,8 @@ func (b *BatchBuilder) Rows() int { return b.batch.Rows }
 func (b *BatchBuilder) Take() Batch {
 	batch := b.batch
 	b.batch = Batch{Columns: make([]Column, len(b.inputs))}
+	for i, c := range batch.Columns { // The next batch is likely to be as large.
+		b.batch.Columns[i] = Column{Numbers: slices.Grow([]float64(nil), len(c.Numbers)), Strings: slices.Grow([]string(nil), len(c.Strings))}
+	}
 	return batch
 }

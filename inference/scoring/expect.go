@@ -9,9 +9,12 @@ import (
 	"github.com/weir-ml/weir/model/rowfile/rowdisk"
 )
 
+// parseCost is the number of bytes of a table that are sorted in the time that finding the keys in one byte of a file takes.
+const parseCost = 3
+
 // Expect prepares a model with a large embedding table to score the records of a source. It reads the records once, so
-// that only the embedding rows that they use are copied to disk. It does nothing for other models. Invalid records are
-// left for Predict to report.
+// that only the embedding rows that they use are copied to disk. It does nothing for other models, or if copying all
+// rows is faster. Invalid records are left for Predict to report.
 func Expect(ctx context.Context, m Model, source dataloader.Source, open dataloader.Opener) {
 	n, ok := m.(*native)
 	if !ok {
@@ -19,7 +22,14 @@ func Expect(ctx context.Context, m Model, source dataloader.Source, open dataloa
 	}
 	p := n.predictor
 	tables := streamedTables(p)
-	if tables == nil {
+	var tableBytes, fileBytes int64
+	for _, table := range tables {
+		tableBytes += table.Bytes()
+	}
+	for _, f := range source.Files {
+		fileBytes += f.Bytes
+	}
+	if tables == nil || tableBytes <= parseCost*fileBytes {
 		return
 	}
 	keys, err := model.BindCategories(p.Categories, func(name string) (int, error) { return slices.Index(p.Columns, name), nil })

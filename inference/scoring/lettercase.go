@@ -5,9 +5,12 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"runtime"
 	"slices"
 	"strings"
 	"unicode"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/weir-ml/weir/model"
 )
@@ -80,12 +83,17 @@ func (c *CaseCheck) Add(fields []string) {
 
 // Mismatch returns the problem with the records so far, or nil. err reports a failed lookup.
 func (c *CaseCheck) Mismatch(ctx context.Context) (problem, err error) {
-	for _, column := range c.columns {
-		if problem, err = c.mismatchOf(ctx, column); problem != nil || err != nil {
-			return problem, err
-		}
+	problems := make([]error, len(c.columns))
+	var checking errgroup.Group
+	checking.SetLimit(runtime.GOMAXPROCS(0))
+	for i, column := range c.columns {
+		checking.Go(func() (err error) {
+			problems[i], err = c.mismatchOf(ctx, column)
+			return err
+		})
 	}
-	return nil, nil
+	err = checking.Wait()
+	return cmp.Or(problems...), err
 }
 
 func (c *CaseCheck) mismatchOf(ctx context.Context, column countedColumn) (problem, err error) {

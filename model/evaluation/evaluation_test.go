@@ -190,7 +190,7 @@ func TestSamplerTakesExactlyTheWantedNumber(t *testing.T) {
 // Shuffling the only column of a perfect model yields an RMSE of √2 standard deviations.
 func TestImportanceOfUsedAndUnusedColumns(t *testing.T) {
 	plan, fits := PlanPermutation(1, 1000, 2, 1<<20)
-	importance, err := plan.Measure([]string{"unused", "used"}, func(column int, order []int) (*Records, error) {
+	importance, err := measure(plan, []string{"unused", "used"}, func(column int, order []int) (*Records, error) {
 		r := &Records{Task: Regression}
 		for i := range plan.Records {
 			x := i
@@ -228,7 +228,7 @@ func TestQuantileModelIsJudgedByItsPinballLoss(t *testing.T) {
 	if b := report.Baseline; !b.Beaten || b.Metric != PinballLoss || b.Prediction != "99" || report.Quantile != 0.9 || report.Metrics["r2"] >= 0 {
 		t.Errorf("got metrics %v and baseline %+v", report.Metrics, b)
 	}
-	importance, err := plan.Measure([]string{"x"}, predict)
+	importance, err := measure(plan, []string{"x"}, predict)
 	if err != nil || importance.Metric != PinballLoss || importance.Columns[0].Mean <= 0 {
 		t.Errorf("got importance %+v, %v", importance, err)
 	}
@@ -244,4 +244,19 @@ func TestUndefinedPoissonDevianceIsOmitted(t *testing.T) {
 			t.Errorf("%+v: got metrics %v and baseline %+v", c, report.Metrics, report.Baseline)
 		}
 	}
+}
+
+// measure returns the importance of columns, given a function that predicts a Shuffle.
+func measure(plan Permutation, columns []string, predict func(column int, order []int) (*Records, error)) (*Importance, error) {
+	var losses Losses
+	for _, s := range plan.Shuffles(len(columns)) {
+		records, err := predict(s.Column, s.Order)
+		if err == nil {
+			err = losses.Add(records)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return plan.Importance(columns, losses), nil
 }

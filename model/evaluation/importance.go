@@ -49,45 +49,62 @@ func (p Permutation) Sample(r *Records) (sample []Record) {
 // ErrUndefined reports a sample on which the main metric is undefined.
 var ErrUndefined = errors.New("the main metric is undefined on the sample, as with only one class or a negative count")
 
-// Measure returns the importance of the columns. predict returns the predictions for the sample in which record i has
-// the value of record order[i] in one column. For the unchanged sample, column is -1.
-func (p Permutation) Measure(columns []string, predict func(column int, order []int) (*Records, error)) (*Importance, error) {
-	unchanged, err := predict(-1, nil)
-	if err != nil {
-		return nil, err
-	}
-	base, ok := unchanged.loss()
-	if !ok {
-		return nil, ErrUndefined
-	}
+// Shuffle is a variant of the sample, in which record i has the value of record Order[i] in one column. For the unchanged
+// sample, Column is -1.
+type Shuffle struct {
+	Column int
+	Order  []int
+}
+
+// Shuffles returns the variants to predict: the unchanged sample, followed by p.Repeats shuffles of each column.
+func (p Permutation) Shuffles(numColumns int) []Shuffle {
 	orders := make([][]int, p.Repeats) // All columns get the same shuffles, which makes their differences less noisy.
 	for i := range orders {
-		orders[i] = shuffled(len(unchanged.list), random.Key{Seed: p.Seed, Purpose: random.Evaluate, Stream: uint64(i + 1)})
+		orders[i] = shuffled(p.Records, random.Key{Seed: p.Seed, Purpose: random.Evaluate, Stream: uint64(i + 1)})
 	}
-	result := &Importance{Metric: unchanged.mainMetric(), Records: len(unchanged.list), Repeats: p.Repeats}
-	increases := make([]float64, p.Repeats)
+	shuffles := []Shuffle{{Column: -1}}
+	for column := range numColumns {
+		for _, order := range orders {
+			shuffles = append(shuffles, Shuffle{column, order})
+		}
+	}
+	return shuffles
+}
+
+// Losses collects the results of Permutation.Shuffles. The zero value is empty.
+type Losses struct {
+	metric string
+	values []float64
+}
+
+// Add adds the predictions for the next shuffle. The error is ErrUndefined.
+func (l *Losses) Add(predictions *Records) error {
+	loss, ok := predictions.loss()
+	if !ok {
+		return ErrUndefined
+	}
+	l.metric, l.values = predictions.mainMetric(), append(l.values, loss)
+	return nil
+}
+
+// Importance returns the importance of the columns, given the losses of all their shuffles.
+func (p Permutation) Importance(columns []string, l Losses) *Importance {
+	result, base := &Importance{Metric: l.metric, Records: p.Records, Repeats: p.Repeats}, l.values[0]
 	for column, name := range columns {
 		var center, variance mean
-		for i, order := range orders {
-			records, err := predict(column, order)
-			if err != nil {
-				return nil, err
-			}
-			loss, ok := records.loss()
-			if !ok {
-				return nil, ErrUndefined
-			}
-			increases[i] = loss - base
-			center.add(increases[i], 1)
+		losses := l.values[1+column*p.Repeats:][:p.Repeats]
+		for _, loss := range losses {
+			center.add(loss-base, 1)
 		}
-		for _, x := range increases {
-			variance.add((x-center.value())*(x-center.value()), 1)
+		for _, loss := range losses {
+			deviation := loss - base - center.value()
+			variance.add(deviation*deviation, 1)
 		}
 		result.Columns = append(result.Columns, ColumnImportance{Truncate(name), center.value(), math.Sqrt(variance.value())})
 	}
 	slices.SortStableFunc(result.Columns, func(a, b ColumnImportance) int { return cmp.Compare(b.Mean, a.Mean) })
 	result.Columns = result.Columns[:min(len(result.Columns), maxImportances)]
-	return result, nil
+	return result
 }
 
 // loss returns the main metric, negated if higher values are better.

@@ -90,6 +90,7 @@ type scoredModel struct {
 	evaluation *model.Evaluation
 	data       dataloader.Dataset
 	labels     []float32
+	ranks      []float32 // by class; see addLabels
 	score      float64
 	// samples and the positive class are set only for a metric of package evaluation.
 	samples  []evaluation.Sample
@@ -104,7 +105,7 @@ type scoredModel struct {
 func scoreForComparison(
 	ctx context.Context, step Step, config *workflow.CompareConfig, trained model.Trained, candidate *scoredModel,
 ) (*scoredModel, error) {
-	s, data, release, err := openLabel(ctx, step, trained, config.Data, config.Label)
+	s, data, release, err := openLabel(ctx, step, trained, config.Data, config.Label, inSequence)
 	if err != nil {
 		return nil, err
 	}
@@ -114,7 +115,7 @@ func scoreForComparison(
 	}
 	v := &scoredModel{model: s.Model, evaluation: s.Model.NewEvaluation(), data: data, unscored: s.unlabeled}
 	config.Metric = cmp.Or(config.Metric, s.Model.MainMetric())
-	v.labels = canonicalLabels(s.Table, data.Schema)
+	v.labels, v.ranks = make([]float32, 0, s.numRecords()), alphabeticalRanks(data.Schema.Classes)
 	if candidate == nil && config.Calibration > 0 {
 		if err := v.measureCalibration(s); err != nil {
 			return nil, err
@@ -126,32 +127,31 @@ func scoreForComparison(
 	if err := v.evaluation.CompareBy(config.Metric); err != nil {
 		return nil, Permanent(err)
 	}
-	if err := s.evaluateAll(ctx, v.evaluation, data); err != nil {
+	if err := s.evaluateAll(ctx, v.evaluation, data, v.addLabels); err != nil {
 		return nil, err
 	}
 	v.score = v.evaluation.Metrics()[config.Metric]
 	return v, nil
 }
 
-// canonicalLabels returns the label of every record: the unnormalized target for regression, or the alphabetical rank
-// of the class.
-func canonicalLabels(table *dataloader.Table, schema model.Schema) []float32 {
-	values := make([]float32, 0, table.Records())
-	ranks := make([]float32, len(schema.Classes))
-	sorted := slices.Sorted(slices.Values(schema.Classes))
-	for i, class := range schema.Classes {
+// alphabeticalRanks returns the position of each class among the sorted ones.
+func alphabeticalRanks(classes []string) []float32 {
+	ranks := make([]float32, len(classes))
+	sorted := slices.Sorted(slices.Values(classes))
+	for i, class := range classes {
 		ranks[i] = float32(slices.Index(sorted, class))
 	}
-	for first := 0; first < table.Records(); first += scoreBlock {
-		b := table.Block(first, min(first+scoreBlock, table.Records()))
-		for _, label := range b.Labels {
-			values = append(values, ranks[label])
-		}
-		for _, target := range b.Targets {
-			values = append(values, target/schema.Target.Scale+schema.Target.Offset)
-		}
+	return ranks
+}
+
+// addLabels appends the labels of a batch: the unnormalized target for regression, or the alphabetical rank of the class.
+func (v *scoredModel) addLabels(b model.Batch) {
+	for _, label := range b.Labels {
+		v.labels = append(v.labels, v.ranks[label])
 	}
-	return values
+	for _, target := range b.Targets {
+		v.labels = append(v.labels, target/v.data.Schema.Target.Scale+v.data.Schema.Target.Offset)
+	}
 }
 
 // checkSameTask returns an error unless two models predict the same column with the same classes.

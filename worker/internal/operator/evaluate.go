@@ -49,18 +49,26 @@ func runEvaluate(ctx context.Context, step Step, config workflow.EvaluateConfig)
 
 // evaluatePredictions is runEvaluate for a model that predicts a label.
 func evaluatePredictions(ctx context.Context, step Step, config workflow.EvaluateConfig, categories []model.Category) (map[string]any, error) {
-	s, data, release, err := openLabel(ctx, step, config.Model, config.Data, config.Label)
+	s, data, release, err := openLabel(ctx, step, config.Model, config.Data, config.Label, accessFor(categories))
 	if err != nil {
 		return nil, err
 	}
 	defer release()
-	records := s.Table.Records() - s.unlabeled
+	records := s.numRecords() - s.unlabeled
 	s.collect(data)
 	if err := cmp.Or(s.request(config.Metrics), s.choosePositive(config.Positive)); err != nil {
 		return nil, err
 	}
 	evaluation := s.Model.NewEvaluation()
-	if err := s.evaluateAll(ctx, evaluation, data); err != nil {
+	classRecords := make([]int, len(data.Schema.Classes))
+	letterCase := s.newCaseReader(ctx, step, data)
+	defer letterCase.stop()
+	if err := s.evaluateAll(ctx, evaluation, data, func(b model.Batch) {
+		for _, label := range b.Labels {
+			classRecords[label]++
+		}
+		letterCase.readIfNeeded(evaluation.UnknownShare())
+	}); err != nil {
 		return nil, err
 	}
 	if s.collected != nil && len(s.collected.All()) == 0 {
@@ -71,7 +79,7 @@ func evaluatePredictions(ctx context.Context, step Step, config workflow.Evaluat
 		outputs["unknown_share"] = float64(s.unknown) / float64(s.categorical)
 	}
 	unknownShare, _ := outputs["unknown_share"].(float64) // A model without categories has none.
-	if err := s.checkCase(ctx, step, data, unknownShare); err != nil {
+	if err := letterCase.check(ctx, unknownShare); err != nil {
 		return nil, err
 	}
 	s.correctCalibration(outputs, s.collected)
@@ -81,7 +89,7 @@ func evaluatePredictions(ctx context.Context, step Step, config workflow.Evaluat
 	if err := s.addRequested(step, outputs); err != nil {
 		return nil, err
 	}
-	for _, class := range absentClasses(s.Table, data.Schema.Classes) {
+	for _, class := range absentClasses(classRecords, data.Schema.Classes) {
 		step.Notes.Notef("none of the %d records has the class %q, so its recall and the auc are undefined", records, class)
 	}
 	if metric := s.Model.RegressionLoss().Metric; metric != "" && outputs[metric] == nil {
@@ -112,12 +120,12 @@ func evaluatePredictions(ctx context.Context, step Step, config workflow.Evaluat
 
 // absentClasses returns the classes that no record has. It returns nil if there are so many classes that this is
 // expected.
-func absentClasses(table *dataloader.Table, classes []string) (absent []string) {
+func absentClasses(classRecords []int, classes []string) (absent []string) {
 	const maxClasses = 20 // AUC is not computed for more classes than this.
 	if len(classes) > maxClasses {
 		return nil
 	}
-	for i, records := range countClasses(table, len(classes)) {
+	for i, records := range classRecords {
 		if records == 0 {
 			absent = append(absent, classes[i])
 		}

@@ -18,7 +18,7 @@ func evaluateOwnLoss(ctx context.Context, step Step, config workflow.EvaluateCon
 		config.Data.Schema.Weight != "" {
 		return nil, Permanent(errors.New("'metrics', 'importance', 'positive', 'label' and 'weight' do not apply to a model without a label; remove them"))
 	}
-	s, data, release, err := openNative(ctx, step, config.Model, config.Data)
+	s, data, release, err := openNative(ctx, step, config.Model, config.Data, accessFor(slices))
 	if err != nil {
 		return nil, err
 	}
@@ -33,7 +33,7 @@ func evaluateOwnLoss(ctx context.Context, step Step, config workflow.EvaluateCon
 	if evaluation.Tokens() == 0 {
 		return nil, Permanent(ErrNoTokens)
 	}
-	outputs := metricsOf(evaluation, s.Table.Records())
+	outputs := metricsOf(evaluation, s.numRecords())
 	outputs["tokens"], outputs["model_digest"] = evaluation.Tokens(), config.Model.Digest
 	if len(slices) > 0 {
 		if outputs["slices"], err = s.scoreSlices(ctx, data, slices); err != nil {

@@ -41,7 +41,7 @@ func (s *Scorer) explain(ctx context.Context, step Step, importance *bool, data 
 		}
 		return nil
 	}
-	budget := max(importanceFactor*int64(s.Table.Records()), importanceWork/(info.Cost+costPerInput*int64(len(info.Inputs))))
+	budget := max(importanceFactor*int64(s.numRecords()), importanceWork/(info.Cost+costPerInput*int64(len(info.Inputs))))
 	plan, fits := evaluation.PlanPermutation(reportSeed, len(s.collected.All()), len(columns), int(budget))
 	var sample []evaluation.Record
 	switch {
@@ -125,36 +125,50 @@ func (s *Scorer) measureImportance(
 ) (*evaluation.Importance, error) {
 	info, parallel := s.Predictor.Info(), parallelLists(schema)
 	width, size := info.Width(), batchSize(info)
-	importance, err := plan.Measure(columns, func(column int, order []int) (*evaluation.Records, error) {
-		shuffled := scoring.Batch{Rows: inputs.Rows, Columns: slices.Clone(inputs.Columns)}
-		for i, input := range info.Inputs {
-			if column >= 0 && (input.Name == columns[column] || slices.Contains(parallel[columns[column]], input.Name)) {
-				shuffled.Columns[i] = inputs.Columns[i].Select(order)
+	type variant struct {
+		evaluation.Shuffle
+		records *evaluation.Records
+	}
+	produce := func(_ context.Context, send func(variant) error) error {
+		for _, shuffle := range plan.Shuffles(len(columns)) {
+			if err := send(variant{shuffle, s.collected.Empty()}); err != nil {
+				return err
 			}
 		}
-		records := s.collected.Empty()
-		records.Grow(len(sample))
+		return nil
+	}
+	predict := func(ctx context.Context, v variant) error {
+		shuffled := scoring.Batch{Rows: inputs.Rows, Columns: slices.Clone(inputs.Columns)}
+		for i, input := range info.Inputs {
+			if v.Column >= 0 && (input.Name == columns[v.Column] || slices.Contains(parallel[columns[v.Column]], input.Name)) {
+				shuffled.Columns[i] = inputs.Columns[i].Select(v.Order)
+			}
+		}
+		v.records.Grow(len(sample))
 		for first := 0; first < len(sample); first += size {
 			p, err := cmp.Or(s.swapped, s.Predictor).Predict(ctx, shuffled.Slice(first, min(first+size, len(sample))))
 			if err != nil {
-				return nil, err
+				return err
 			}
 			if slices.ContainsFunc(p.Values, func(x float64) bool { return math.IsNaN(x) || math.IsInf(x, 0) }) {
-				return nil, Permanent(errors.New("a prediction for shuffled values is NaN or infinite"))
+				return Permanent(errors.New("a prediction for shuffled values is NaN or infinite"))
 			}
 			for row := range len(p.Values) / width {
-				records.Add(sample[first+row], p.Values[row*width:][:width])
+				v.records.Add(sample[first+row], p.Values[row*width:][:width])
 			}
 		}
-		return records, nil
-	})
+		return nil
+	}
+	var losses evaluation.Losses
+	newWorker := func() func(context.Context, variant) error { return predict }
+	err := inOrder(ctx, max(s.threads, 1), produce, newWorker, func(v variant) error { return losses.Add(v.records) })
 	if _, isRejected := errors.AsType[*model.RecordError](err); isRejected || errors.Is(err, evaluation.ErrUndefined) {
 		err = Permanent(err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("importance: %w", ProgramError(err))
 	}
-	return importance, nil
+	return plan.Importance(columns, losses), nil
 }
 
 // parallelLists returns, for each column of a weighted list, all columns that must have the same number of values.

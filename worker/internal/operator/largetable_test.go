@@ -67,13 +67,18 @@ func largeModelAt(t *testing.T, store blob.Store, data dataloader.Dataset, versi
 // commitRows writes the checkpoint of a model with the given embedding rows, and parameters of 0.
 func commitRows(t *testing.T, store blob.Store, m *model.Model, trained model.Trained, rows sparse.Rows) model.Trained {
 	t.Helper()
+	return commitWeights(t, store, m, trained, make([]float32, m.NumParameters()), rows)
+}
+
+// commitWeights writes the checkpoint of a model with the given parameters and embedding rows.
+func commitWeights(t testing.TB, store blob.Store, m *model.Model, trained model.Trained, parameters []float32, rows sparse.Rows) model.Trained {
+	t.Helper()
 	version := trained.Version
 	var digest sparse.Digest
 	var h sparse.Hasher
 	for i, key := range rows.Keys {
 		h.Add(&digest, key, rows.Row(i))
 	}
-	parameters := make([]float32, m.NumParameters())
 	trained.Digest = m.Digest(parameters, digest)
 	state := checkpoint.State{Training: "r/train", Version: version, Slots: [][]float32{parameters}, Tables: []sparse.Rows{rows}}
 	part, err := checkpoint.WritePart(t.Context(), store, state, "")

@@ -22,7 +22,7 @@ func (s *Scorer) collect(data dataloader.Dataset) *evaluation.Records {
 	case len(r.Classes) == 2:
 		r.Task = evaluation.Binary
 	}
-	r.Grow(min(s.Table.Records(), r.Capacity()))
+	r.Grow(min(s.numRecords(), r.Capacity()))
 	s.collected, s.storedPositive = r, data.Schema.Positive
 	return r
 }
@@ -33,7 +33,7 @@ func (s *Scorer) observe(e *model.Evaluation, schema model.Schema) {
 	if info.Decision == nil && s.ownClasses == nil && s.collected == nil {
 		return
 	}
-	sampler := evaluation.Sampler{Seed: reportSeed, Total: s.Table.Records()}
+	sampler := evaluation.Sampler{Seed: reportSeed, Total: s.numRecords()}
 	if s.collected != nil {
 		sampler.Wanted = s.collected.Capacity()
 	}

@@ -52,7 +52,7 @@ func TestAbsentClasses(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := absentClasses(table, part.data.Schema.Classes); !slices.Equal(got, part.want) {
+		if got := absentClasses(countClasses(table, len(part.data.Schema.Classes)), part.data.Schema.Classes); !slices.Equal(got, part.want) {
 			t.Errorf("%d records lack %q, want %q", table.Records(), got, part.want)
 		}
 	}

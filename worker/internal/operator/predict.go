@@ -13,8 +13,6 @@ import (
 	"strconv"
 	"strings"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/inference/scoring"
 	"github.com/weir-ml/weir/model"
@@ -71,6 +69,7 @@ func runPredict(ctx context.Context, step Step, config workflow.PredictConfig) (
 	if err != nil {
 		return nil, err
 	}
+	source.Files = withBytes(ctx, step, files)
 	scoring.Expect(ctx, m, source, p.open)
 	if err := p.run(ctx, output); err != nil {
 		return nil, err
@@ -281,7 +280,6 @@ type recordBatch struct {
 	locations   []dataloader.RecordPlace
 	records     scoring.Batch
 	predictions scoring.Predictions
-	ready       chan struct{} // closed when predictions is filled
 }
 
 // batchRecords is the number of records per recordBatch.
@@ -289,63 +287,31 @@ const batchRecords = 1024
 
 // run writes all records that the output does not have yet.
 func (p *predictPipeline) run(ctx context.Context, output *tableOutput) error {
-	group, ctx := errgroup.WithContext(ctx)
-	parallelism := max(runtime.GOMAXPROCS(0), p.gpus)
-	// The buffers keep every goroutine busy while bounding memory. order preserves the input order for the writer.
-	work, order := make(chan *recordBatch, parallelism), make(chan *recordBatch, 2*parallelism)
-	group.Go(func() error {
-		defer close(work)
-		defer close(order)
-		return DataError(p.readRecords(ctx, output.encoder.Records, func(next *recordBatch) error {
-			for _, queue := range []chan *recordBatch{order, work} {
-				select {
-				case queue <- next:
-				case <-ctx.Done():
-					return context.Cause(ctx)
-				}
-			}
-			return nil
-		}))
-	})
-	for range parallelism {
-		group.Go(func() error {
-			for next := range work {
-				if err := p.predictBatch(ctx, next); err != nil {
-					return err
-				}
-				close(next.ready)
-			}
-			return nil
-		})
+	skip := output.encoder.Records
+	produce := func(ctx context.Context, send func(*recordBatch) error) error {
+		return DataError(p.readRecords(ctx, skip, send))
 	}
-	group.Go(func() error {
-		var record []string
-		var finite bool
-		for next := range order {
-			select {
-			case <-next.ready:
-			case <-ctx.Done():
-				return context.Cause(ctx)
+	newWorker := func() func(context.Context, *recordBatch) error { return p.predictBatch }
+	var record []string
+	return inOrder(ctx, max(runtime.GOMAXPROCS(0), p.gpus), produce, newWorker, func(next *recordBatch) error {
+		p.values += next.predictions.Categorical
+		p.unknown += next.predictions.Unknown
+		for i := range next.records.Rows {
+			var finite bool
+			record = append(record[:0], next.passthrough[i*len(p.passthrough):(i+1)*len(p.passthrough)]...)
+			if record, finite = p.appendPrediction(record, next.predictions, i); !finite {
+				p.invalid++
+				if p.invalid == 1 {
+					p.firstInvalid = next.locations[i]
+				}
+				clear(record[len(p.passthrough):])
 			}
-			p.values = p.values + next.predictions.Categorical
-			p.unknown = p.unknown + next.predictions.Unknown
-			for i := range next.records.Rows {
-				record = append(record[:0], next.passthrough[i*len(p.passthrough):(i+1)*len(p.passthrough)]...)
-				if record, finite = p.appendPrediction(record, next.predictions, i); !finite {
-					p.invalid++
-					if p.invalid == 1 {
-						p.firstInvalid = next.locations[i]
-					}
-					clear(record[len(p.passthrough):])
-				}
-				if err := output.add(ctx, record); err != nil {
-					return err
-				}
+			if err := output.add(ctx, record); err != nil {
+				return err
 			}
 		}
 		return nil
 	})
-	return group.Wait()
 }
 
 // readRecords skips the first skip records and sends the rest in batches.
@@ -355,7 +321,6 @@ func (p *predictPipeline) readRecords(ctx context.Context, skip int, send func(*
 	flush := func() error {
 		full := next
 		full.records = builder.Take()
-		full.ready = make(chan struct{})
 		next = new(recordBatch)
 		return send(full)
 	}

@@ -3,7 +3,6 @@ package operator
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strconv"
 	"sync"
 
@@ -151,67 +150,4 @@ func (pool *networkPool) stop() {
 	for _, stop := range pool.stops {
 		stop()
 	}
-}
-
-// prefetcher lets an evaluation, which must add its blocks in order, use all networks of a pool. It computes several
-// blocks at a time, and is the model.Network that returns their outputs.
-type prefetcher struct {
-	scorer  *Scorer
-	pool    *networkPool
-	end     int           // the first record that has not been computed
-	pending []networkCall // in the order of the records
-}
-
-type networkCall struct {
-	outputs []float32
-	err     error
-}
-
-// block is Table.Block for consecutive blocks, of which only the last may be shorter.
-func (p *prefetcher) block(first, end int) model.Batch {
-	if first == p.end {
-		p.compute(end - first)
-	}
-	return p.scorer.Table.Block(first, end)
-}
-
-// compute runs the next block of the given size on each network.
-func (p *prefetcher) compute(size int) {
-	s := p.scorer
-	var recorders []*recorder
-	var running sync.WaitGroup
-	for len(recorders) < cap(p.pool.idle) && p.end < s.Table.Records() {
-		b := s.Table.Block(p.end, min(p.end+size, s.Table.Records()))
-		b.Table, b.Selection = s.Rows, s.Selection
-		p.end += b.Rows
-		r := &recorder{network: p.pool}
-		recorders = append(recorders, r)
-		scratch := s.Model.NewEvaluation()
-		scratch.Unknown(s.Unknown)
-		scratch.Use(r)
-		running.Go(func() { _ = scratch.Add(s.Params, b) }) // The real evaluation gets the same error.
-	}
-	running.Wait()
-	for _, r := range recorders {
-		p.pending = append(p.pending, r.calls...)
-	}
-}
-
-func (p *prefetcher) Outputs(_ model.Arrays, out []float32) error {
-	call := p.pending[0]
-	p.pending = p.pending[1:]
-	copy(out, call.outputs)
-	return call.err
-}
-
-// recorder is a model.Network that keeps the results of another.
-type recorder struct {
-	network model.Network
-	calls   []networkCall
-}
-
-func (r *recorder) Outputs(in model.Arrays, out []float32) error {
-	err := r.network.Outputs(in, out)
-	r.calls = append(r.calls, networkCall{slices.Clone(out), err})
-	return err
 }

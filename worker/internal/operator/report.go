@@ -26,7 +26,7 @@ func (s *Scorer) addReport(ctx context.Context, step Step, config workflow.Evalu
 	if t := config.Model; t.IsImported() && (t.File != "" || t.Decision != nil) {
 		report.Model.Digest = info.Digest // the digest that the model gets when it is exported
 	}
-	report.Data = evaluation.Data{Records: s.Table.Records(), Label: data.Schema.Label, Weight: data.Schema.Weight, Group: data.Schema.Group}
+	report.Data = evaluation.Data{Records: s.numRecords(), Label: data.Schema.Label, Weight: data.Schema.Weight, Group: data.Schema.Group}
 	if report.Data.Digest, err = digestOfRecords(data); err != nil {
 		return err
 	}
@@ -41,7 +41,7 @@ func (s *Scorer) addReport(ctx context.Context, step Step, config workflow.Evalu
 			Records: score["records"].(int), Metrics: mergeMetrics(score, nil),
 		})
 	}
-	if s.Table.Records() > records.Capacity() {
+	if s.numRecords() > records.Capacity() {
 		report.Data.Sampled = records.Capacity()
 		step.Notes.Notef("the report, and metrics such as precision, recall and mae, are computed from a random sample of %d records", records.Capacity())
 	}

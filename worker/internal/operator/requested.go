@@ -60,7 +60,7 @@ func (v *scoredModel) scoreSamples(ctx context.Context, s *Scorer, data dataload
 	if len(records.Classes) == 2 {
 		v.positive = records.Classes[1]
 	}
-	if err := s.evaluateAll(ctx, v.evaluation, data); err != nil {
+	if err := s.evaluateAll(ctx, v.evaluation, data, v.addLabels); err != nil {
 		return err
 	}
 	if v.samples, err = records.Samples(m); err != nil {

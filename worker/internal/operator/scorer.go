@@ -13,13 +13,12 @@ import (
 	"github.com/weir-ml/weir/model/sparse"
 )
 
+// recordAccess specifies how a step reads the records that it scores.
+type recordAccess int
+
 const (
-	// scoreBlock is the number of records scored per batch. The loss is summed per block first, so changing it changes
-	// results.
-	scoreBlock = 1024
-	// scoreValues limits the activations of a block to 64 MiB. Only convolutional models are large enough to need
-	// smaller blocks.
-	scoreValues = 16 << 20
+	inSequence recordAccess = iota
+	atRandom                // requires Scorer.Table
 )
 
 var errNoRecords = errors.New("the dataset has no records; a split with 'holdout: 0' has no test set, so increase 'holdout' or set 'test'")
@@ -28,7 +27,7 @@ var errNoRecords = errors.New("the dataset has no records; a split with 'holdout
 // records must be encoded as in training. Callers must take the label and the classes from that schema, since an
 // imported model has none of its own. The caller must call release.
 func openScorer(
-	ctx context.Context, step Step, trained model.Trained, from dataloader.Dataset,
+	ctx context.Context, step Step, trained model.Trained, from dataloader.Dataset, access recordAccess,
 ) (s *Scorer, data dataloader.Dataset, release func(), err error) {
 	if trained.Spec.Catalog != nil {
 		return nil, data, nil, Permanent(errCatalogModel)
@@ -40,12 +39,12 @@ func openScorer(
 	if trained.IsImported() {
 		return openReplay(ctx, step, trained, from)
 	}
-	return openNative(ctx, step, trained, from)
+	return openNative(ctx, step, trained, from, access)
 }
 
 // openNative implements openScorer for a model that Weir has trained. A model that returns its own loss gets no Predictor.
 func openNative(
-	ctx context.Context, step Step, trained model.Trained, from dataloader.Dataset,
+	ctx context.Context, step Step, trained model.Trained, from dataloader.Dataset, access recordAccess,
 ) (s *Scorer, data dataloader.Dataset, release func(), err error) {
 	b, m, err := readTrained(ctx, step, trained)
 	if err != nil {
@@ -56,20 +55,16 @@ func openNative(
 		return nil, data, nil, err
 	}
 	data = from.WithSchema(trained.Schema)
-	table, releaseTable, err := OpenTable(ctx, step, data)
+	s = &Scorer{Model: m.ForData(data.Schema), Params: b.Parameters, Network: b.Network, open: step.files().Of(data), threads: scoreThreads(b, m)}
+	releaseRecords, err := s.openRecords(ctx, step, data, b, access)
 	if err != nil {
 		stop()
 		return nil, data, nil, err
 	}
 	release = func() {
-		releaseTable()
+		releaseRecords()
 		stop()
 	}
-	if table.Records() == 0 {
-		release()
-		return nil, data, nil, Permanent(errNoRecords)
-	}
-	s = &Scorer{Model: m.ForData(data.Schema), Params: b.Parameters, Network: b.Network, Table: table, open: step.files().Of(data)}
 	if !trained.Schema.Unlabeled {
 		predictor, err := model.NewPredictor(b, m)
 		if err != nil {
@@ -78,29 +73,51 @@ func openNative(
 		}
 		s.Predictor = scoring.Native(predictor)
 	}
-	if b.Rows != nil || b.RowReader != nil {
-		rows, err := readRows(ctx, b, m, table.Keys(), s.Batches())
-		if err != nil {
-			release()
-			return nil, data, nil, err
-		}
-		s.Rows, s.Selection, s.Unknown = rows.values, rows.selection, rows.unknown
-		releaseModel := release
-		release = func() {
-			rows.release()
-			releaseModel()
-		}
-	}
 	return s, data, release, nil
 }
 
-// Scorer evaluates a model on the records of a table.
+// openRecords sets s.blocks if possible, and otherwise s.Table and its embedding rows.
+func (s *Scorer) openRecords(ctx context.Context, step Step, data dataloader.Dataset, b *model.Bundle, access recordAccess) (release func(), err error) {
+	if access == inSequence {
+		if s.blocks, err = openBlockBatches(ctx, step, data, b, s.Model, s.threads); err != nil {
+			return nil, err
+		} else if s.blocks != nil {
+			return s.blocks.Close, nil
+		}
+	}
+	var releaseTable func()
+	if s.Table, releaseTable, err = OpenTable(ctx, step, data); err != nil {
+		return nil, err
+	}
+	if s.Table.Records() == 0 {
+		releaseTable()
+		return nil, Permanent(errNoRecords)
+	}
+	if b.Rows == nil && b.RowReader == nil {
+		return releaseTable, nil
+	}
+	rows, err := readRows(ctx, b, s.Model, s.Table.Keys(), s.Batches())
+	if err != nil {
+		releaseTable()
+		return nil, err
+	}
+	s.Rows, s.Selection, s.Unknown = rows.values, rows.selection, rows.unknown
+	return func() {
+		rows.release()
+		releaseTable()
+	}, nil
+}
+
+// Scorer evaluates a model on the records of a dataset.
 type Scorer struct {
 	Model  *model.Model
 	Params []float32
 	// Network computes a model that is not made of built-in layers.
 	Network model.Network
+	// Table has the records, unless blocks is set.
 	Table   *dataloader.Table
+	blocks  *blockBatches
+	threads int // the number of batches that are scored at a time; 0 means 1
 	// Predictor is the same model for raw records. It has the same classes as the table. Only openScorer sets this field.
 	Predictor scoring.Model
 	open      dataloader.Opener // opens the files of the dataset
@@ -109,7 +126,6 @@ type Scorer struct {
 	Rows      []float32
 	Selection *sparse.Selection
 	Unknown   []bool
-	batch     model.Batch // buffer for non-contiguous records
 	// replayed has the predictions that openReplay passes to the network, before they lose precision.
 	replayed  []float64
 	collected *evaluation.Records // see collect
@@ -131,14 +147,24 @@ type Scorer struct {
 	unlabeled int
 }
 
-// score evaluates the given number of records, and returns their metrics and their count. block returns a range of the
-// records.
-func (s *Scorer) score(ctx context.Context, records int, block func(first, end int) model.Batch) (map[string]any, error) {
+// source returns all records.
+func (s *Scorer) source() batchSource {
+	if s.blocks != nil {
+		return s.blocks
+	}
+	return tableBatches{scorer: s}
+}
+
+// numRecords returns the number of all records.
+func (s *Scorer) numRecords() int { return s.source().Records() }
+
+// score evaluates some records of the table, and returns their metrics and their count.
+func (s *Scorer) score(ctx context.Context, records []int) (map[string]any, error) {
 	evaluation := s.Model.NewEvaluation()
-	if err := s.evaluateBlocks(ctx, evaluation, records, block); err != nil {
+	if err := s.evaluateBatches(ctx, evaluation, tableBatches{s, records}, nil); err != nil {
 		return nil, err
 	}
-	return metricsOf(evaluation, records), nil
+	return metricsOf(evaluation, len(records)), nil
 }
 
 func metricsOf(evaluation *model.Evaluation, records int) map[string]any {
@@ -149,11 +175,11 @@ func metricsOf(evaluation *model.Evaluation, records int) map[string]any {
 	return metrics
 }
 
-// evaluateAll is Evaluate for the table that holds data, but applies the decision threshold, and fails if a prediction
-// is not finite.
-func (s *Scorer) evaluateAll(ctx context.Context, evaluation *model.Evaluation, data dataloader.Dataset) error {
+// evaluateAll is Evaluate for the records of data, but applies the decision threshold, and fails if a prediction is not finite. If
+// visit is not nil, it receives each batch that has been added.
+func (s *Scorer) evaluateAll(ctx context.Context, evaluation *model.Evaluation, data dataloader.Dataset, visit func(model.Batch)) error {
 	s.observe(evaluation, data.Schema)
-	if err := s.Evaluate(ctx, evaluation); err != nil {
+	if err := s.evaluateBatches(ctx, evaluation, s.source(), visit); err != nil {
 		return LocateRecord(ctx, s.open, data, nil, err)
 	}
 	if record, found := evaluation.Invalid(); found {
@@ -190,39 +216,9 @@ func atRecord(ctx context.Context, open dataloader.Opener, data dataloader.Datas
 	return fmt.Errorf("record %d of the dataset: %w", record+1, problem) // The table may come from the cache.
 }
 
-// Evaluate adds all records of the table to an evaluation.
+// Evaluate adds all records to an evaluation.
 func (s *Scorer) Evaluate(ctx context.Context, evaluation *model.Evaluation) error {
-	if pool, ok := s.Network.(*networkPool); ok && cap(pool.idle) > 1 {
-		prefetched := &prefetcher{scorer: s, pool: pool}
-		view := *s
-		view.Network = prefetched
-		return view.evaluateBlocks(ctx, evaluation, s.Table.Records(), prefetched.block)
-	}
-	return s.evaluateBlocks(ctx, evaluation, s.Table.Records(), s.Table.Block)
-}
-
-// evaluateBlocks adds the given number of records to an evaluation. block returns a range of them.
-func (s *Scorer) evaluateBlocks(ctx context.Context, evaluation *model.Evaluation, records int, block func(first, end int) model.Batch) error {
-	evaluation.Unknown(s.Unknown)
-	evaluation.Use(s.Network)
-	size := max(1, min(scoreBlock, scoreValues/s.Model.NumActivations()))
-	if s.Model.Prepares() {
-		size = model.PreparedRows
-	}
-	for first := 0; first < records; first += size {
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-		b := block(first, min(first+size, records))
-		b.Table, b.Selection = s.Rows, s.Selection
-		if err := evaluation.Add(s.Params, b); err != nil {
-			if rejected, ok := errors.AsType[*model.RecordError](err); ok {
-				rejected.Record += first
-			}
-			return err
-		}
-	}
-	return nil
+	return s.evaluateBatches(ctx, evaluation, s.source(), nil)
 }
 
 // Batches returns the records of the table for model.Model.Select. It returns nil for a model with a catalog, whose towers

@@ -19,6 +19,14 @@ type dataSlice struct {
 	records []int  // ascending
 }
 
+// accessFor returns the access that scoreSlices needs for the given categories.
+func accessFor(categories []model.Category) recordAccess {
+	if len(categories) > 0 {
+		return atRandom
+	}
+	return inSequence
+}
+
 // scoreSlices returns the metrics for each value of the given categories.
 func (s *Scorer) scoreSlices(ctx context.Context, data dataloader.Dataset, categories []model.Category) ([]map[string]any, error) {
 	var scores []map[string]any
@@ -28,10 +36,7 @@ func (s *Scorer) scoreSlices(ctx context.Context, data dataloader.Dataset, categ
 			return nil, err
 		}
 		for _, p := range parts {
-			metrics, err := s.score(ctx, len(p.records), func(first, end int) model.Batch {
-				s.Table.Batch(p.records[first:end], &s.batch)
-				return s.batch
-			})
+			metrics, err := s.score(ctx, p.records)
 			if err != nil {
 				return nil, err
 			}

@@ -15,9 +15,9 @@ import (
 // The scorer and the dataset's schema then describe a model with only that label, and records that lack the label have the
 // weight 0.
 func openLabel(
-	ctx context.Context, step Step, trained model.Trained, from dataloader.Dataset, name string,
+	ctx context.Context, step Step, trained model.Trained, from dataloader.Dataset, name string, access recordAccess,
 ) (s *Scorer, data dataloader.Dataset, release func(), err error) {
-	if s, data, release, err = openScorer(ctx, step, trained, from); err != nil {
+	if s, data, release, err = openScorer(ctx, step, trained, from, access); err != nil {
 		return nil, data, nil, err
 	}
 	if s, data, err = s.forLabel(data, name); err != nil {
@@ -70,7 +70,7 @@ func (s *Scorer) scoreLabels(ctx context.Context, step Step, own map[string]any)
 			}
 			e := view.Model.NewEvaluation()
 			records = view.collect(data)
-			if err := view.evaluateAll(ctx, e, data); err != nil {
+			if err := view.evaluateAll(ctx, e, data, nil); err != nil {
 				return nil, fmt.Errorf("label %s: %w", name, err)
 			}
 			metrics = metricsOf(e, view.Table.Records()-view.unlabeled)

@@ -21,7 +21,7 @@ func runThreshold(ctx context.Context, step Step, config workflow.ThresholdConfi
 		return nil, Permanent(errors.New("a decision threshold needs a model with one label, but this one has several; " +
 			"apply thresholds to its outputs in the client"))
 	}
-	s, data, release, err := openScorer(ctx, step, config.Model, config.Data)
+	s, data, release, err := openScorer(ctx, step, config.Model, config.Data, inSequence)
 	if err != nil {
 		return nil, err
 	}
@@ -40,7 +40,7 @@ func runThreshold(ctx context.Context, step Step, config workflow.ThresholdConfi
 	if err := s.requirePositive("the threshold", "set 'positive' to the class to detect"); err != nil {
 		return nil, err
 	}
-	if err := s.evaluateAll(ctx, s.Model.NewEvaluation(), data); err != nil {
+	if err := s.evaluateAll(ctx, s.Model.NewEvaluation(), data, nil); err != nil {
 		return nil, err
 	}
 	if len(records.All()) == 0 {
@@ -57,7 +57,7 @@ func runThreshold(ctx context.Context, step Step, config workflow.ThresholdConfi
 			step.Notes.Notef("the threshold is chosen on a training or test set, so its precision and recall there are optimistic; " +
 				"set 'validation' in the split step, and use that set as the data")
 		}
-		if s.Table.Records() > records.Capacity() {
+		if s.numRecords() > records.Capacity() {
 			step.Notes.Notef("the threshold is chosen on a random sample of %d records", records.Capacity())
 		}
 	}
