@@ -3035,6 +3035,8 @@ export interface components {
             gpu_failure?: components["schemas"]["GpuFailure"];
             /** @description The last training step that a reproducible command ran or restored. Since log format 10. For a lost process of a training job, it is the last step that the job had reported, since log format 11. */
             last_step?: number;
+            /** @description The task failed because a checkpoint that it reads is missing or damaged. Since log format 12. */
+            lost_checkpoint?: boolean;
             /** @description Human-readable message that the task reported before it exited. */
             message?: string;
             /** @description The task exited because it estimated that its model needs this much memory. See TaskGroup.memory_grows. Since log format 6. */
@@ -5478,7 +5480,7 @@ export interface components {
             logical_time?: components["schemas"]["LogicalTime"];
             /** @description The versions to which names in the spec resolved when the run started. Retries use the same versions. */
             names?: components["schemas"]["NameUse"][];
-            /** @description Why the result may differ from that of an uninterrupted run: the first Step.not_exact, with the name of its step. Empty if no step has one. Since log format 10. */
+            /** @description Why the result may differ from that of an uninterrupted run: the first Step.not_exact, with the name of its step, or that its edition is older than those that this release reproduces. Empty otherwise. Since log format 10. */
             not_exact?: string;
             /** @description A user's note about the run. */
             note?: string;
