@@ -1,8 +1,6 @@
 package state
 
 import (
-	"fmt"
-
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/state/rules"
@@ -17,8 +15,7 @@ const exactEdition edition.Edition = 8
 //
 // The steps stay unmarked, because a marked script would not start over after a restore that loses state.
 func (c change) oldRunMark(run *weirv1.Run, before []weirv1.StepState) string {
-	e := max(edition.Edition(run.Edition), edition.First)
-	if !c.Has(rules.Chains) || e >= exactEdition {
+	if !c.Has(rules.Chains) || edition.Edition(run.Edition) >= exactEdition {
 		return ""
 	}
 	hasComputed := run.NotExact != ""
@@ -29,7 +26,7 @@ func (c change) oldRunMark(run *weirv1.Run, before []weirv1.StepState) string {
 	if !hasComputed {
 		return ""
 	}
-	return fmt.Sprintf("it has edition %d, but this release computes it by the rules of edition %d", e, exactEdition)
+	return "it has the edition of a release before 1.3.0, and its results may differ slightly from what that release would have computed"
 }
 
 // followsEdition reports whether Weir's rules determine the result of a step. Those of a plain command are the user's.

@@ -195,6 +195,9 @@ func replayPlan(o proc.Ref) *weirv1.ReplayPlan {
 	if (!proc.IsTraining(o.Step) && !o.Step.Reproducible) || rules.Rule(o.Run.LogFormat) < rules.VerifiedReplays {
 		return nil
 	}
+	if proc.IsTraining(o.Step) && edition.Edition(o.Run.Edition) < edition.Released { // Other rules may have computed its records.
+		return nil
+	}
 	plan := &weirv1.ReplayPlan{FirstLineage: o.Step.Replay.GetFirstLineage()}
 	if o.Run.Fork.GetStep() == o.Step.Name && plan.FirstLineage == 0 {
 		plan.Parent = proto.CloneOf(o.Run.Fork.Record)

@@ -95,6 +95,11 @@ func TestResumesDataOfEarlierReleases(t *testing.T) {
 				if (fork.NotExact == "") != isExact {
 					t.Errorf("a fork of edition %d has the mark %q", fork.Edition, fork.NotExact)
 				}
+				again := orFatal(client.Control().SubmitRun(t.Context(), &weirv1.SubmitRunRequest{Like: run.Id, Anew: true}))(t).Run
+				again = c.watch(client, again.Id, nil)
+				if (again.NotExact == "") != isExact || (isExact && trained(again, "digest") != string(digest)) {
+					t.Errorf("the reproduction has the mark %q, and the digest %s; want %s", again.NotExact, trained(again, "digest"), digest)
+				}
 			})
 		})
 	}

@@ -130,3 +130,17 @@ func TestRestoreFromTheStoreAsksForTheSecret(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestVariableWithTheSynonymOfAFlagIsRefused(t *testing.T) {
+	t.Setenv("WEIR_TOKEN_CREATE_RIGHT", "viewer")
+	cmd, _, err := newRootCommand().Find([]string{"token", "create"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := applySettings(cmd); err == nil || !strings.Contains(err.Error(), "set WEIR_TOKEN_CREATE_ROLE") {
+		t.Errorf("got %v, want the name of the right variable", err)
+	}
+	if err := flagError(cmd, cmd.ParseFlags([]string{"--right", "viewer"})); !strings.Contains(err.Error(), "did you mean --role?") {
+		t.Errorf("got %v, want the name of the right flag", err)
+	}
+}

@@ -97,6 +97,11 @@ func applySettings(cmd *cobra.Command) error {
 	if err := file.validate(cmd.Root()); err != nil {
 		return err
 	}
+	for synonym := range flagSynonyms { // To ignore one could give a token more roles than its creator has asked for.
+		if flag, variable := flagMeantBy(cmd, synonym), flagVariable(cmd, synonym); flag != "" && os.Getenv(variable) != "" {
+			return exitcode.Usagef("%s: '%s' has no flag --%s; set %s instead", variable, cmd.CommandPath(), synonym, flagVariable(cmd, flag))
+		}
+	}
 	var firstErr error
 	cmd.Flags().VisitAll(func(flag *pflag.Flag) {
 		if flag.Changed || flag.Name == "help" || firstErr != nil {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -20,8 +21,9 @@ var verbSynonyms = map[string][]string{
 	"list": {"ls"}, "get": {"show", "ls"}, "describe": {"show"}, "info": {"show"}, "inspect": {"show"}, "status": {"show", "ls"},
 	"show": {"inspect", "print"}, "delete": {"rm"}, "remove": {"rm"}, "revoke": {"rm"}, "create": {"add", "set"},
 	"add": {"create", "set", "push", "token"}, "new": {"add", "create"}, "register": {"add", "push"}, "update": {"set"},
-	"stop": {"cancel", "pause", "rm"}, "kill": {"cancel"}, "abort": {"cancel"}, "restart": {"retry"}, "rerun": {"retry", "reproduce"},
-	"tail": {"logs"}, "wait": {"watch"}, "follow": {"watch"}, "diff": {"compare"}, "download": {"pull", "fetch"},
+	"stop": {"cancel", "pause", "rm"}, "kill": {"cancel"}, "abort": {"cancel"}, "restart": {"retry"}, "resume": {"retry"},
+	"rerun": {"retry", "reproduce"},
+	"tail":  {"logs"}, "wait": {"watch"}, "follow": {"watch"}, "diff": {"compare"}, "download": {"pull", "fetch"},
 	"upload": {"push", "add"}, "import": {"push", "add"}, "export": {"pull"}, "undo": {"rollback"}, "revert": {"rollback"},
 	"cordon": {"drain"}, "uncordon": {"undrain"}, "join": {"token"},
 }
@@ -36,6 +38,20 @@ var commandSynonyms = map[string][]string{
 	"rollout": {"deploy", "deployment"}, "canary": {"deploy"}, "undeploy": {"deployment rm"}, "context": {"login"},
 	"run submit": {"submit"}, "run start": {"submit"}, "run create": {"submit"}, "deployment create": {"deploy"},
 	"deployment add": {"deploy"}, "model serve": {"deploy"}, "team create": {"team add"},
+}
+
+// flagSynonyms maps names that users try to the flags that they mean.
+var flagSynonyms = map[string]string{
+	"like": "from-run", "for": "user", "person": "user", "right": "role", "end": "revoke", "first": "offset",
+	"handover": "grace-period", "engine-program": "engine-binary",
+}
+
+// flagMeantBy returns the flag of cmd for which name is a synonym, or "".
+func flagMeantBy(cmd *cobra.Command, name string) string {
+	if flags := cmd.Flags(); flags.Lookup(name) == nil && flags.Lookup(flagSynonyms[name]) != nil {
+		return flagSynonyms[name]
+	}
+	return ""
 }
 
 // maxSuggestions keeps a verb that many commands share, such as rm, from filling the screen.
@@ -139,7 +155,8 @@ func flagError(cmd *cobra.Command, err error) error {
 				names = append(names, flag.Name)
 			}
 		})
-		if best := humanize.Closest(unknown.GetSpecifiedName(), names); best != "" {
+		typed := unknown.GetSpecifiedName()
+		if best := cmp.Or(flagMeantBy(cmd, typed), humanize.Closest(typed, names)); best != "" {
 			hint = fmt.Sprintf("; did you mean --%s?", best)
 		}
 	}

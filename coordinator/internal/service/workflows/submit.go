@@ -149,10 +149,12 @@ func (c *call) compileFrom(ctx context.Context, request *weirv1.SubmitRunRequest
 	if err != nil || fromRun == nil {
 		return run, err
 	}
+	if request.GetAnew() {
+		_ = c.keepEdition(run, fromRun) // If it cannot, the comparison shows what the current edition has corrected.
+	}
 	if parent := fromRun.Fork; request.GetAnew() && parent != nil { // The new run trains from step 0 to the fork's step.
 		run.Fork = &weirv1.Fork{Run: parent.Run, Number: parent.Number, Step: parent.Step, At: parent.At, Publishes: parent.Publishes}
 		workflow.OmitSteps(run, func(step *weirv1.Step) bool { return runview.Step(fromRun, step.Name) == nil })
-		_ = c.keepEdition(run, fromRun) // Otherwise the comparison shows what the current edition has corrected.
 		if err := c.reproduceRevision(ctx, run, fromRun); err != nil {
 			return nil, err
 		}

@@ -108,9 +108,7 @@ export function NodeHistory({ node }: { node: string }) {
               </p>
             </>
           ) : (
-            <Empty>
-              Not measured in this period. A node that represents Kubernetes or Slurm has no history.
-            </Empty>
+            <Empty>Not measured in this period. A node that represents Kubernetes or Slurm has no history.</Empty>
           )
         }
       </QueryView>

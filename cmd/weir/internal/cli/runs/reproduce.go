@@ -85,12 +85,11 @@ func reproduceRun(ctx context.Context, cmd *cobra.Command, client weirv1.Control
 
 // inexactReproduction returns the warning for a run whose edition this release does not reproduce.
 func inexactReproduction(run *weirv1.Run) []string {
-	e := max(edition.Edition(run.GetEdition()), edition.First)
-	if e >= edition.Released {
+	if edition.Edition(run.GetEdition()) >= edition.Released {
 		return nil
 	}
-	return []string{fmt.Sprintf("the reproduction is not exact: run %d has edition %d, whose rules this release lacks, so results may differ",
-		run.GetNumber(), e)}
+	return []string{fmt.Sprintf("the reproduction is not exact: run %d is from an earlier release, whose arithmetic this one may not repeat",
+		run.GetNumber())}
 }
 
 // result is a value of the original run and of its reproduction, formatted for display.

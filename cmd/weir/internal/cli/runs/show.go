@@ -205,6 +205,9 @@ func printWarnings(w io.Writer, run *weirv1.Run) {
 		}
 	}
 	printNotes(&text, run)
+	if !slices.ContainsFunc(run.GetSteps(), func(step *weirv1.Step) bool { return step.GetNotExact() != nil }) {
+		printNotExact(&text, run)
+	}
 	if text.Len() > 0 {
 		fmt.Fprint(w, "\n", &text)
 	}
