@@ -95,7 +95,8 @@ class DistributedOptimizer(torch.optim.Optimizer):
         if not self._parameters:
             raise ValueError("DistributedOptimizer: no trainable parameters")
         # Optimizer.__init__ would copy the groups, which must remain shared with the wrapped optimizer.
-        self.__setstate__({"defaults": {"lr": rate} if self._wrapped is None else self._wrapped.defaults, "state": defaultdict(dict)})
+        defaults = {"lr": learning_rate} if self._wrapped is None else self._wrapped.defaults
+        self.__setstate__({"defaults": defaults, "state": defaultdict(dict)})
         self._notes = Notes(self._gang.refuses_loss)
         self._watch_states()  # The script may keep a reference to a state, so replace it before the loop starts.
         self._kept: dict[str, Any] = {}

@@ -222,8 +222,10 @@ func BenchmarkScoring(b *testing.B) {
 		spec    model.Spec
 		minRows int
 	}{
-		{"logistic/loaded", model.Spec{}, 0}, {"logistic/streamed", model.Spec{}, streamedRows},
-		{"deepfm/loaded", deepFM, 0}, {"deepfm/streamed", deepFM, streamedRows},
+		{"logistic/loaded", model.Spec{}, 0},
+		{"logistic/streamed", model.Spec{}, streamedRows},
+		{"deepfm/loaded", deepFM, 0},
+		{"deepfm/streamed", deepFM, streamedRows},
 	} {
 		b.Run(kind.name, func(b *testing.B) {
 			trained := c.model(b, kind.spec, kind.minRows)

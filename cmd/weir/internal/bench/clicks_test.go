@@ -162,8 +162,11 @@ func TestSerialTimeAndRequestsCountInTheirPhase(t *testing.T) {
 	at := func(second int64) time.Time { return time.Unix(second, 0) }
 	slow := &slowBucket{requests: []period{{at(12), at(14)}, {at(9), at(11)}, {at(11), at(13)}, {at(18), at(19)}, {at(20), at(22)}}}
 	m := clusterMeter{cluster: &peerCluster{slow: slow}, samples: []reading{
-		{at: at(8)}, {at: at(12), cpu: 4 * time.Second}, {at: at(17), cpu: 14 * time.Second},
-		{at: at(22), cpu: 15 * time.Second}, {at: at(25), cpu: 15 * time.Second},
+		{at: at(8)},
+		{at: at(12), cpu: 4 * time.Second},
+		{at: at(17), cpu: 14 * time.Second},
+		{at: at(22), cpu: 15 * time.Second},
+		{at: at(25), cpu: 15 * time.Second},
 	}}
 	got := m.between(reading{at: at(10)}, reading{at: at(20)})
 	if want := (StoreLoad{Requests: 3, RequestSeconds: 5, BusySeconds: 4}); got.StoreLoad != want || got.SerialSeconds != 2+3 {
