@@ -185,7 +185,7 @@ inputs: {data: {type: file, default: a.csv}}
 steps:
   split: {operator: split, with: {data: "${inputs.data}", label: y}}
   trial: {each: [1, 2], best: lowest script.loss, search: {halving: true}, steps: {` + test.steps + "}}"}
-		w, err := Compile("spec.yaml", origin.Spec, Options{})
+		_, err := Compile("spec.yaml", origin.Spec, Options{})
 		if test.problem != "" || err != nil {
 			if err == nil || test.problem == "" || !strings.Contains(err.Error(), test.problem) {
 				t.Errorf("%s: got %v, want %q", test.steps, err, test.problem)
@@ -195,7 +195,8 @@ steps:
 		pausesScript := test.halved == "script"
 		child := &weirv1.Run{Parent: "r/trial/0", Body: "#trial", Fraction: 9, OwnFolders: true}
 		child.Around = map[string]string{"steps.split.train": `{"records":1}`}
-		if w, err = CompileRun(child, origin, nil); err != nil {
+		w, err := CompileRun(child, origin, nil)
+		if err != nil {
 			t.Fatal(err)
 		}
 		w.Fill(child)

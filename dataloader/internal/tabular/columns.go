@@ -41,9 +41,7 @@ func (b *ColumnBatch) Decode() error {
 			if err := b.layout.SetCategoryCached(i, field); err != nil {
 				return err
 			}
-			for _, value := range b.layout.Categories.Values(i) { // Mostly one, for which a copy is slower.
-				c.Distinct = append(c.Distinct, value)
-			}
+			c.Distinct = append(c.Distinct, b.layout.Categories.Values(i)...)
 		}
 		fields.reset()
 	}
