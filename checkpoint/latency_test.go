@@ -24,7 +24,8 @@ func TestPassesHideLatency(t *testing.T) {
 			t.Helper()
 			requests, peak := remote.Counts()
 			t.Logf("%s: %s, %d requests, %d in flight", pass, time.Since(start), requests, peak)
-			if start = time.Now(); err != nil || !isWanted(requests, peak) {
+			start = time.Now()
+			if err != nil || !isWanted(requests, peak) {
 				t.Errorf("%s: %d requests, %d in flight, error %v", pass, requests, peak, err)
 			}
 		}

@@ -37,7 +37,8 @@ func TestReportsDoNotWaitBehindWithheldOnes(t *testing.T) {
 	}
 	first, second := new(countedCondition), new(countedCondition)
 	for i, until := range []condition{nil, first, second, nil, first, second} {
-		if acks.add(uint64(i + 1)); until != nil {
+		acks.add(uint64(i + 1))
+		if until != nil {
 			acks.withhold(uint64(i+1), until)
 		}
 	}

@@ -46,7 +46,8 @@ func Walk(ctx context.Context, store Store, prefix string, visit func(Object) er
 func WalkBatches(ctx context.Context, store Store, prefix string, visit func(batch []Object) error) error {
 	var batch []Object
 	err := Walk(ctx, store, prefix, func(o Object) error {
-		if batch = append(batch, o); len(batch) < BatchKeys {
+		batch = append(batch, o)
+		if len(batch) < BatchKeys {
 			return nil
 		}
 		full := batch

@@ -239,7 +239,8 @@ func (s Set) findAll(keys []uint64, files *[searchedKeys]*File, rows *[searchedK
 	var densities [searchedKeys]float64 // rows per unit of keys
 	for i, key := range keys {
 		p := sparse.Partition(key, len(s))
-		if files[i] = s[p]; s[p] == nil {
+		files[i] = s[p]
+		if s[p] == nil {
 			return fmt.Errorf("rowfile: file %d is not loaded", p)
 		}
 		rows[i], densities[i] = s[p].guess(key*uint64(len(s))), float64(len(s[p].keys)*len(s))*0x1p-64

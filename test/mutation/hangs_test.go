@@ -13,8 +13,8 @@ var hangMutants = map[string][]mutant{
 		},
 		{
 			"a report waits behind that of a checkpoint", "coordinator/acks.go",
-			"case len(withheld) > 0:",
-			"case false:",
+			"if number > cumulative {",
+			"if false {",
 			"test/cluster.TestGeneratedJobsWithMoreWaits",
 		},
 	},

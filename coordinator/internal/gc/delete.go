@@ -26,7 +26,8 @@ func (p *pass) settle(ctx context.Context, u unit, isGarbage bool) error {
 		p.count(u, isGarbage)
 		return nil
 	}
-	if p.doomed = append(p.doomed, u); len(p.doomed) < blob.BatchKeys {
+	p.doomed = append(p.doomed, u)
+	if len(p.doomed) < blob.BatchKeys {
 		return nil
 	}
 	return p.flush(ctx)

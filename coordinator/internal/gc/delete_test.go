@@ -38,7 +38,8 @@ func TestPassHidesLatency(t *testing.T) {
 				}
 				time.Sleep(testRetention + day)
 				remote := &blobtest.Remote{Store: c.store}
-				if c.Collector.store = remote; test.inBatches {
+				c.Collector.store = remote
+				if test.inBatches {
 					c.Collector.store = blobtest.Batching{Remote: remote}
 				}
 				report := c.run(periodic)

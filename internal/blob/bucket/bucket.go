@@ -57,7 +57,8 @@ func Open(ctx context.Context, rawURL string) (weirblob.Store, error) {
 	if prefix != "" {
 		prefix += "/"
 	}
-	if prefix = outer + prefix; prefix != "" {
+	prefix = outer + prefix
+	if prefix != "" {
 		b = blob.PrefixedBucket(b, prefix)
 	}
 	store := &bucket{objects: b}

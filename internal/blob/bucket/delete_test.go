@@ -104,7 +104,8 @@ func TestDeletesInBatches(t *testing.T) {
 				t.Errorf("got the error %v", err)
 			}
 			for _, key := range keys {
-				if key = "outer/weir/" + key; s.deleted[key] == (key == s.locked) {
+				key = "outer/weir/" + key
+				if s.deleted[key] == (key == s.locked) {
 					t.Errorf("%s: deleted is %v", key, s.deleted[key])
 				}
 			}

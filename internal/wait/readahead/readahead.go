@@ -49,8 +49,11 @@ func InOrder[T any](ctx context.Context, n int, size func(i int) int64, read fun
 				p := &pending[T]{done: make(chan struct{})}
 				if unreserved < minReads {
 					unreserved++
-				} else if p.reserved = max(size(i), 1); !budget.TryAcquire(p.reserved) {
-					break
+				} else {
+					p.reserved = max(size(i), 1)
+					if !budget.TryAcquire(p.reserved) {
+						break
+					}
 				}
 				window = append(window, p)
 				reads.Go(func() {

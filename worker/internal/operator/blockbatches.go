@@ -43,7 +43,8 @@ func openBlockBatches(ctx context.Context, step Step, data dataloader.Dataset, b
 		return nil, nil
 	}
 	table, err := data.WithBlocks(step.Blocks).OpenBlocks(ctx, step.files().Of(data))
-	if err = DataError(err); table == nil {
+	err = DataError(err)
+	if table == nil {
 		if IsPermanent(err) {
 			return nil, nil // OpenTable reports it.
 		}

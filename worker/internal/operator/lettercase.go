@@ -62,7 +62,8 @@ func (s *Scorer) newCaseReader(ctx context.Context, step Step, data dataloader.D
 // readIfNeeded starts to read if the given share of unknown values requires it. With the share so far, the files are read while
 // the records are scored.
 func (r *caseReader) readIfNeeded(unknownShare float64) (isNeeded bool) {
-	if isNeeded = unknownShare*float64(r.numCategories) >= scoring.MinMiscasedShare; isNeeded {
+	isNeeded = unknownShare*float64(r.numCategories) >= scoring.MinMiscasedShare
+	if isNeeded {
 		r.start()
 	}
 	return isNeeded
