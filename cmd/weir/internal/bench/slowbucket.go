@@ -2,6 +2,7 @@ package bench
 
 import (
 	"errors"
+	"log/slog"
 	"net"
 	"net/http"
 	"slices"
@@ -44,6 +45,7 @@ func startSlowBucket(latency time.Duration) (*slowBucket, error) {
 		defer b.mu.Unlock()
 		b.requests = append(b.requests, period{start, time.Now()})
 	})}
+	server.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError) // It would report each canceled request.
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(listener) }()
 	b.url = "s3://bench?anonymous=true&region=any&use_path_style=true&endpoint=http://" + listener.Addr().String()
