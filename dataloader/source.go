@@ -41,6 +41,7 @@ type Source struct {
 	Needs func(record int) bool
 
 	dataset *Dataset // selects the records; nil selects all
+	segment *Segment // see Only
 	// copied specifies for the first columns of a Read whether they are read as JSON, so that a Copy can read a column in
 	// both forms.
 	copied    []bool
@@ -142,11 +143,11 @@ var ErrRecordCount = errors.New("dataset: record count mismatch")
 
 // readSelected is Read for the Source of a dataset.
 func (s Source) readSelected(ctx context.Context, open Opener, columns []string, visit func(fields []string, at *Place) error) error {
-	d, err := s.dataset.assigned(ctx, open)
+	g, err := s.selected(ctx, open)
 	if err != nil {
 		return err
 	}
-	index, records := uint64(0), 0
+	d, index, records := g.dataset, g.offset, 0
 	for _, f := range s.Files {
 		if f.IsRecord() && (f.Records == 0 || !d.Selection.contains(index)) {
 			index += uint64(f.Records)
@@ -158,7 +159,7 @@ func (s Source) readSelected(ctx context.Context, open Opener, columns []string,
 		}
 		skipTo := index + uint64(f.Skip)
 		isWanted := func() bool {
-			return index >= skipTo && d.Selection.contains(index) && (s.Needs == nil || s.Needs(records))
+			return index >= skipTo && d.Selection.contains(index) && (s.Needs == nil || s.Needs(g.First+records))
 		}
 		if err := s.readFile(ctx, open, f, invalid, isWanted, columns, func(fields []string, at *Place) error {
 			index++
@@ -171,8 +172,8 @@ func (s Source) readSelected(ctx context.Context, open Opener, columns []string,
 			return err
 		}
 	}
-	if records != d.Records {
-		return fmt.Errorf("%w: the files have %d records, expected %d", ErrRecordCount, records, d.Records)
+	if records != g.Records {
+		return fmt.Errorf("%w: the files have %d records, expected %d", ErrRecordCount, records, g.Records)
 	}
 	return nil
 }

@@ -33,9 +33,8 @@ type Evaluation struct {
 
 	outcomes *outcomes // nil unless CompareBy was called
 
-	isUnknown []bool // see Unknown
-	values    int    // number of categorical values
-	unknown   int    // number of categorical values without an embedding row
+	values  int // number of categorical values
+	unknown int // number of categorical values without an embedding row
 
 	tasks []*Evaluation // one per label, if the model has several
 
@@ -58,10 +57,12 @@ func (m *Model) NewEvaluation() *Evaluation {
 	return e
 }
 
-// Unknown marks the rows of the next batches' table whose values the model never saw in training.
-func (e *Evaluation) Unknown(rows []bool) { e.isUnknown = rows }
+// AddUnknown counts some categorical values, and those of them that the model never saw in training.
+func (e *Evaluation) AddUnknown(unknown, values int) {
+	e.unknown, e.values = e.unknown+unknown, e.values+values
+}
 
-// UnknownShare returns the fraction of the categorical values so far that Unknown has marked, or 0 if there are none.
+// UnknownShare returns the fraction of the categorical values so far that are unknown, or 0 if there are none.
 func (e *Evaluation) UnknownShare() float64 { return float64(e.unknown) / float64(max(e.values, 1)) }
 
 // Observe makes Add pass each batch to visit, with the groups that the metrics use, the values of Model.Predict, and the
@@ -83,8 +84,8 @@ func (e *Evaluation) Add(params []float32, b Batch) error {
 	return err
 }
 
-// AddInferred is Add for a batch that is not empty, given the result of Model.Infer, which it may overwrite. It does not
-// read b.Table.
+// AddInferred is Add for a batch that is not empty, given the result of Model.Infer, which it may overwrite. Of the model's
+// inputs, it reads only the category that defines the groups.
 func (e *Evaluation) AddInferred(b Batch, outputs []float32) {
 	switch {
 	case e.model.ownLoss:
@@ -114,14 +115,6 @@ func (e *Evaluation) addOutputs(b Batch, outputs []float32) {
 	e.addRegressionLosses(b, outputs)
 	if e.outcomes != nil {
 		e.addOutcomes(b, outputs)
-	}
-	if e.isUnknown != nil {
-		e.values += len(b.Categories)
-		for _, index := range b.Categories {
-			if e.isUnknown[index] {
-				e.unknown++
-			}
-		}
 	}
 	if b.Weights != nil && e.weighted == nil {
 		e.weighted = make([][2]stats.WeightedScores, len(e.scores))

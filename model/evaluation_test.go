@@ -129,19 +129,3 @@ func TestAUCCountsPairs(t *testing.T) {
 		}
 	}
 }
-
-func TestUnknownValuesAreCounted(t *testing.T) {
-	schema := schemaOf(1, 2)
-	schema.Categories = []string{"a", "b"}
-	m := linear(t, schema)
-	e := m.NewEvaluation()
-	e.Unknown([]bool{false, true, false})
-	for _, indices := range [][]uint32{{0, 1, 2, 2}, {1, 1, 0, 0}} {
-		e.Add(make([]float32, m.NumParameters()), Batch{
-			Rows: 2, Features: []float32{0, 1}, Labels: []int32{0, 1}, Categories: indices, Table: make([]float32, 3*m.Tables()[0].Dimension),
-		})
-	}
-	if share := e.Metrics()["unknown_share"]; share != 3./8 {
-		t.Errorf("got unknown_share %v, want 3/8", share)
-	}
-}

@@ -143,12 +143,15 @@ func (c change) neverStarted(o proc.Ref) bool {
 	return c.Has(rules.Wear) && o.Task.StartedAt == nil && exit.GetCode() == 0 && !exit.GetPermanent()
 }
 
-// diedTogether reports whether the current assignment has already lost another process. A node failure that kills many
+// diedTogether reports whether a step has just lost another process. A node failure that kills many
 // processes thus counts once, while a replacement that dies before the gang is complete counts again.
 func (c change) diedTogether(o proc.Ref) bool {
 	step, lost := o.Step, o.Task
 	if len(step.Assignment.GetCopies()) > 0 {
 		return c.hasRecentLoss(o)
+	}
+	if c.Has(rules.Chains) && !proc.IsTraining(step) && o.ID.Role == weirv1.Role_ROLE_WORKER {
+		return c.now.Before(step.NotBefore.AsTime()) // No replacement has started since the last loss.
 	}
 	if step.Assignment == nil || !proc.IsMember(step.Assignment, lost.Id) {
 		return false

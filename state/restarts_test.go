@@ -2,6 +2,7 @@ package state_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -89,6 +90,23 @@ func TestSimultaneousLossesCountOnce(t *testing.T) {
 	l.mustApply(t, taskStatus("A/train/1/worker/0/2", weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Code: 1}, nil))
 	if step := l.run(t, "A").Steps[0]; step.Attempt != 2 {
 		t.Errorf("a process died again before the gang was complete: attempt %d, %d restarts", step.Attempt, step.Restarts)
+	}
+}
+
+func TestSimultaneousLossesOfScoringWorkersCountOnce(t *testing.T) {
+	l := newLog()
+	l.mustApply(t, nodeJoined("n1"))
+	step := trainStep(1)
+	step.Operator, step.Config, step.Groups = "evaluate", "{}", slices.DeleteFunc(step.Groups, func(g *weirv1.TaskGroup) bool {
+		return g.Role != weirv1.Role_ROLE_WORKER
+	})
+	l.mustApply(t, submit("A", step))
+	workers := l.start(t)
+	for _, id := range workers {
+		l.mustApply(t, taskStatus(id, weirv1.TaskState_TASK_STATE_LOST, &weirv1.Exit{Signal: "SIGKILL"}, nil))
+	}
+	if step := l.run(t, "A").Steps[0]; len(workers) < 2 || step.Attempt != 1 || step.Restarts != 1 {
+		t.Fatalf("%d workers died together: attempt %d, %d restarts", len(workers), step.Attempt, step.Restarts)
 	}
 }
 

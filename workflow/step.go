@@ -139,8 +139,8 @@ func (c *compiler) compileStep(f syntax.Field) *weirv1.Step {
 	step.Reproducible = op.RunsCommand && config["reproducible"] == true
 	step.StartOverWithinMs = startOverWithinMS
 	step.HasDefaultRestarts = step.Reproducible && f.Value.Get("restarts") == nil
-	if step.Gang != nil || step.Reproducible || (op.Splits && config["workers"] != nil) {
-		step.MaxRestarts = uint32(intOr(settings["restarts"], gangRestarts))
+	if step.Gang != nil || step.Reproducible || (!op.Trains && config["workers"] != nil) {
+		step.MaxRestarts = uint32(intOr(settings["restarts"], max(op.Restarts, gangRestarts)))
 	}
 	_, runsCode := CodeOf(step) // User code may have inputs that the cache key does not cover.
 	step.Reuse = (op.Computes && !runsCode && settings["cache"] != false) || ((op.Computes || op.OpenOutputs) && settings["cache"] == true)

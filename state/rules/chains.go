@@ -12,5 +12,6 @@ package rules
 //   - An old run keeps its outputs and final checkpoints; see RunArchive.thinned.
 //   - Removing a user can revoke her join tokens.
 //   - A failure records that a checkpoint is lost; see Exit.lost_checkpoint.
+//   - The workers of a step that does not train count as one loss if they die together.
 //   - A run of an edition before 8 is marked as not exact.
 const Chains Rule = 12

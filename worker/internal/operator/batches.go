@@ -41,20 +41,21 @@ func scoreThreads(b *model.Bundle, m *model.Model) int {
 	return int(max(min(limit/4/threadBytes, int64(runtime.GOMAXPROCS(0))), 1))
 }
 
-// scoredBatch is a range of records on its way through evaluateBatches.
+// scoredBatch is a range of records on its way through eachBatch.
 type scoredBatch struct {
 	first, end int
 	batch      model.Batch // read-only
-	isUnknown  []bool      // see model.Evaluation.Unknown
-	outputs    []float32
+	isUnknown  []bool      // marks the rows of batch.Table that the model has never seen
+	output     outputBatch
 	memory     model.Batch // buffers for batch
 }
 
 // batchSource provides the records that a Scorer evaluates, with their embedding rows.
 type batchSource interface {
 	Records() int
-	// expect announces that the records [first, end) are loaded next.
-	expect(first, end int)
+	// expect announces that the records [first, end) are loaded next, followed by those up to limit. It returns the end of the
+	// records that it has begun to fetch.
+	expect(first, end, limit int) int
 	// newLoader returns a function for one thread, which sets b.batch and b.isUnknown. b.batch.Table is valid until its next call.
 	newLoader() func(ctx context.Context, b *scoredBatch) error
 }
@@ -72,7 +73,7 @@ func (t tableBatches) Records() int {
 	return t.scorer.Table.Records()
 }
 
-func (tableBatches) expect(int, int) {}
+func (tableBatches) expect(_, end, _ int) int { return end }
 
 func (t tableBatches) newLoader() func(context.Context, *scoredBatch) error {
 	s := t.scorer
@@ -88,16 +89,26 @@ func (t tableBatches) newLoader() func(context.Context, *scoredBatch) error {
 	}
 }
 
-// eachBatch divides the records of a source into batches of the given size, and runs inOrder on them.
+// batchRange selects some of the batches of the records [first, end).
+type batchRange struct {
+	first, end, size int
+	isWanted         func(batch int) bool // nil selects all
+}
+
+// eachBatch runs inOrder on some batches of a source.
 func eachBatch(
-	ctx context.Context, source batchSource, size, threads int, newWorker func() func(context.Context, *scoredBatch) error, consume func(*scoredBatch),
+	ctx context.Context, source batchSource, r batchRange, threads int, newWorker func() func(context.Context, *scoredBatch) error, consume func(*scoredBatch) error,
 ) error {
 	free := sync.Pool{New: func() any { return new(scoredBatch) }}
 	produce := func(_ context.Context, send func(*scoredBatch) error) error {
-		for first := 0; first < source.Records(); first += size {
+		expected := 0
+		for first := r.first; first < r.end; first += r.size {
+			if r.isWanted != nil && !r.isWanted((first-r.first)/r.size) {
+				continue
+			}
 			b := free.Get().(*scoredBatch)
-			b.first, b.end = first, min(first+size, source.Records())
-			source.expect(b.first, b.end)
+			b.first, b.end = first, min(first+r.size, r.end)
+			expected = source.expect(max(b.first, expected), b.end, r.end)
 			if err := send(b); err != nil {
 				return err
 			}
@@ -105,35 +116,75 @@ func eachBatch(
 		return nil
 	}
 	return inOrder(ctx, threads, produce, newWorker, func(b *scoredBatch) error {
-		consume(b)
-		free.Put(b)
-		return nil
+		defer free.Put(b)
+		return consume(b)
 	})
 }
 
-// evaluateBatches adds the records of a source to an evaluation. The threads load the batches and run the model. The evaluation
-// receives the outputs in the order of the records, so no metric depends on the threads. If visit is not nil, it then gets the batch.
-func (s *Scorer) evaluateBatches(ctx context.Context, evaluation *model.Evaluation, source batchSource, visit func(model.Batch)) error {
-	newWorker := func() func(context.Context, *scoredBatch) error {
-		load, workspace := source.newLoader(), model.NewWorkspace()
-		workspace.Use(s.Network)
-		return func(ctx context.Context, b *scoredBatch) error {
-			if err := load(ctx, b); err != nil {
-				return err
+// outputBatch is what an evaluation needs of a batch on which the model has run. Its slices are those of model.Batch.
+type outputBatch struct {
+	Rows             int
+	Labels           []int32
+	Targets, Weights []float32
+	Groups           []uint64
+	Categories, Bags []uint32 // only if a category defines the groups
+	Outputs          []float32
+	// Values counts the categorical values, and Unknown those without an embedding row.
+	Values, Unknown int
+}
+
+// newPass returns a pass that adds the records of a source to an evaluation. Its segments have equal numbers of batches, so the
+// batches do not depend on them. If visit is not nil, it gets each batch that has been added, without the model's inputs.
+func (s *Scorer) newPass(evaluation *model.Evaluation, source batchSource, segments int, visit func(model.Batch)) pass[*outputBatch] {
+	const partValues = 1 << 17 // A request to the store takes as long as scoring several batches.
+	size := scoreBatchSize(s.Model)
+	batches := (source.Records() + size - 1) / size
+	newWorker := func() func(context.Context, *scoredBatch) error { return s.newInference(source) }
+	return pass[*outputBatch]{
+		segments: segments, partBatches: max(partValues/scoreBlock/s.Model.NumOutputs(), 1),
+		compute: func(ctx context.Context, segment int, isWanted func(int) bool, emit func(*outputBatch) error) (int, error) {
+			first, end := batches*segment/segments, batches*(segment+1)/segments
+			r := batchRange{first: first * size, end: min(end*size, source.Records()), size: size, isWanted: isWanted}
+			return end - first, eachBatch(ctx, source, r, max(s.threads, 1), newWorker, func(b *scoredBatch) error { return emit(&b.output) })
+		},
+		consume: func(_ batchPosition, o *outputBatch) error {
+			b := model.Batch{Rows: o.Rows, Labels: o.Labels, Targets: o.Targets, Weights: o.Weights, Groups: o.Groups, Categories: o.Categories, Bags: o.Bags}
+			evaluation.AddUnknown(o.Unknown, o.Values)
+			evaluation.AddInferred(b, o.Outputs)
+			if visit != nil {
+				visit(b)
 			}
-			outputs, err := s.Model.Infer(workspace, s.Params, b.batch)
-			if rejected, ok := errors.AsType[*model.RecordError](err); ok {
-				rejected.Record += b.first
-			}
-			b.outputs, b.batch.Table = append(b.outputs[:0], outputs...), nil
+			return nil
+		},
+	}
+}
+
+// newInference returns a function for one thread, which loads a batch and sets its output.
+func (s *Scorer) newInference(source batchSource) func(context.Context, *scoredBatch) error {
+	load, workspace := source.newLoader(), model.NewWorkspace()
+	workspace.Use(s.Network)
+	return func(ctx context.Context, b *scoredBatch) error {
+		if err := load(ctx, b); err != nil {
 			return err
 		}
-	}
-	return eachBatch(ctx, source, scoreBatchSize(s.Model), max(s.threads, 1), newWorker, func(b *scoredBatch) {
-		evaluation.Unknown(b.isUnknown)
-		evaluation.AddInferred(b.batch, b.outputs)
-		if visit != nil {
-			visit(b.batch)
+		in := b.batch
+		outputs, err := s.Model.Infer(workspace, s.Params, in)
+		if rejected, ok := errors.AsType[*model.RecordError](err); ok {
+			rejected.Record += b.first
 		}
-	})
+		outputs = append(b.output.Outputs[:0], outputs...)
+		b.output = outputBatch{Rows: in.Rows, Labels: in.Labels, Targets: in.Targets, Weights: in.Weights, Groups: in.Groups, Outputs: outputs}
+		if group, _ := s.Model.RankedWithin(); group >= 0 {
+			b.output.Categories, b.output.Bags = in.Categories, in.Bags
+		}
+		if b.isUnknown != nil {
+			b.output.Values = len(in.Categories)
+			for _, index := range in.Categories {
+				if b.isUnknown[index] {
+					b.output.Unknown++
+				}
+			}
+		}
+		return err
+	}
 }

@@ -88,18 +88,17 @@ func (s *blockBatches) copyRows(ctx context.Context, size, threads int) error {
 				return err
 			}
 		}
-		if err := eachBatch(ctx, s, size, threads, newWorker, func(*scoredBatch) {}); err != nil {
+		if err := eachBatch(ctx, s, batchRange{end: s.Records(), size: size}, threads, newWorker, func(*scoredBatch) error { return nil }); err != nil {
 			return err
 		}
 	}
 	return CheckpointError(table.ReadRows(ctx, nil, nil, nil))
 }
 
-func (s *blockBatches) expect(first, end int) {
-	if first > 0 {
-		first += s.lead
-	}
-	s.Expect(appendRange(nil, first, min(end+s.lead, s.Records())))
+func (s *blockBatches) expect(first, end, limit int) int {
+	end = min(end+s.lead, limit)
+	s.Expect(appendRange(nil, first, end))
+	return end
 }
 
 // appendRange appends the numbers [first, end) to dst.

@@ -15,7 +15,7 @@ import (
 
 // Compare implements the "compare" operator, which scores two models on the same records and reports whether the first
 // is better.
-var Compare = define("compare", runCompare)
+var Compare = define("compare", withWorkers(runCompare))
 
 func runCompare(ctx context.Context, step Step, config workflow.CompareConfig) (map[string]any, error) {
 	if config.Model.IsImported() && config.Against != nil && !config.Against.IsImported() {
@@ -32,6 +32,9 @@ func runCompare(ctx context.Context, step Step, config workflow.CompareConfig) (
 		return nil, err
 	}
 	config.Data = fair.data
+	if config.Against != nil {
+		step.workers.addPass()
+	}
 	candidate, err := scoreForComparison(ctx, step, &config, config.Model, nil)
 	if err != nil {
 		return nil, fmt.Errorf("model: %w", err)

@@ -13,7 +13,7 @@ import (
 
 // Evaluate implements the "evaluate" operator, which scores a model on a dataset. It outputs the metrics of
 // model.Evaluation, overall and for each configured slice, and an evaluation.Report.
-var Evaluate = define("evaluate", runEvaluate)
+var Evaluate = define("evaluate", withWorkers(runEvaluate))
 
 func runEvaluate(ctx context.Context, step Step, config workflow.EvaluateConfig) (map[string]any, error) {
 	categories, err := config.Model.Schema.ParseCategories(config.Slices)
@@ -30,6 +30,9 @@ func runEvaluate(ctx context.Context, step Step, config workflow.EvaluateConfig)
 	schema.Weight = cmp.Or(config.Weight, schema.Weight)
 	schema.Group = cmp.Or(config.Group, schema.Group)
 	if config.Model.Spec.Catalog != nil {
+		if err := step.workers.dismiss(ctx); err != nil {
+			return nil, err
+		}
 		return evaluateCatalog(ctx, step, config)
 	} else if config.Seen != nil {
 		return nil, Permanent(errors.New("'seen' applies only to a model with a catalog; remove it"))

@@ -24,8 +24,8 @@ func evaluateOwnLoss(ctx context.Context, step Step, config workflow.EvaluateCon
 	}
 	defer release()
 	evaluation := s.Model.NewEvaluation()
-	if err := s.Evaluate(ctx, evaluation); err != nil {
-		return nil, LocateRecord(ctx, s.open, data, nil, err)
+	if err := s.evaluateDataset(ctx, evaluation, data, nil); err != nil {
+		return nil, err
 	}
 	if record, found := evaluation.Invalid(); found {
 		return nil, Permanent(atRecord(ctx, s.open, data, record, errors.New("the loss is NaN or infinite; check how the module handles this record")))

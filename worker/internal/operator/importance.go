@@ -77,48 +77,6 @@ func distinct(names []string) []string {
 	})
 }
 
-// readExamples reads the data once. It returns the model's inputs for a sample, which is sorted by index, and the values
-// of the distinct input columns for each error. It also sets the places of the errors.
-func (s *Scorer) readExamples(
-	ctx context.Context, data dataloader.Dataset, sample []evaluation.Record, worst []evaluation.Error,
-) (_ scoring.Batch, values [][]string, err error) {
-	if len(sample) == 0 && len(worst) == 0 {
-		return scoring.Batch{}, nil, nil
-	}
-	source, info := data.Source(), s.Predictor.Info()
-	source.JSON = info.JSON
-	positions := make(map[int]int, len(worst)) // index in worst, by record
-	for i, e := range worst {
-		positions[e.Record] = i
-	}
-	values = make([][]string, len(worst))
-	builder := scoring.NewBatchBuilder(info, source.Markers())
-	columns := info.Columns()
-	source.Needs = func(record int) bool {
-		_, isWorst := positions[record]
-		return isWorst || (len(sample) > 0 && sample[0].Index == record)
-	}
-	index := -1
-	err = source.Read(ctx, s.open, columns, func(fields []string, at *dataloader.Place) error {
-		index++
-		if i, isWorst := positions[index]; isWorst {
-			worst[i].Place = evaluation.Truncate(at.Where(0))
-			seen := make(map[string]bool, len(columns))
-			for j, name := range columns {
-				if !seen[name] {
-					values[i], seen[name] = append(values[i], evaluation.Truncate(fields[j])), true
-				}
-			}
-		}
-		if len(sample) == 0 || sample[0].Index != index {
-			return nil
-		}
-		sample = sample[1:]
-		return builder.Add(fields, at)
-	})
-	return builder.Take(), values, DataError(err)
-}
-
 // measureImportance measures the importance of each column by shuffling it. inputs holds the raw values of the sample.
 func (s *Scorer) measureImportance(
 	ctx context.Context, plan evaluation.Permutation, columns []string, schema model.Schema, sample []evaluation.Record, inputs scoring.Batch,

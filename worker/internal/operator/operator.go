@@ -58,6 +58,8 @@ type Step struct {
 	Buckets *bucket.Policy
 	// Lease is needed only to write to a bucket.
 	Lease Lease
+
+	workers *workers // see withWorkers
 }
 
 // Lease is the task's right to publish the step's outputs.

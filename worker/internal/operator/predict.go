@@ -8,14 +8,12 @@ import (
 	"errors"
 	"fmt"
 	"path"
-	"runtime"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/inference/scoring"
-	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -23,7 +21,7 @@ import (
 const maxProbabilities = 100
 
 // Predict implements the "predict" operator, which appends a model's prediction to each record of a table.
-var Predict = define("predict", runPredict)
+var Predict = define("predict", withWorkers(runPredict))
 
 func runPredict(ctx context.Context, step Step, config workflow.PredictConfig) (map[string]any, error) {
 	m, stop, err := openModelFor(ctx, step, config.Model, anyOutputs)
@@ -38,9 +36,7 @@ func runPredict(ctx context.Context, step Step, config workflow.PredictConfig) (
 	} else if config.Exclude != "" {
 		return nil, Permanent(errors.New("exclude: the setting applies only with 'top'; set 'top', or remove it"))
 	}
-	p := &predictPipeline{model: m, top: config.Top, info: m.Info(), passthrough: config.Columns, notes: step.Notes}
-	p.caseCheck = newCaseCheck(step, m)
-	p.gpus = int(step.Spec.GetResources().GetGpus())
+	p := &predictPipeline{model: m, top: config.Top, info: m.Info(), passthrough: config.Columns}
 	if p.source, p.open, err = predictionSource(ctx, step, config, p.info); err != nil {
 		return nil, DataError(err)
 	}
@@ -56,44 +52,43 @@ func runPredict(ctx context.Context, step Step, config workflow.PredictConfig) (
 	if err := p.source.RequireUnits(ctx, p.open, p.info.Columns(), p.info.Durations); err != nil {
 		return nil, DataError(err)
 	}
-	source, files := p.source, p.source.Files
-	fields, err := p.plan(ctx, step, config.To)
-	if err != nil {
+	files := p.source.Files
+	if p.fields, err = p.plan(ctx, step, config.To); err != nil {
 		return nil, DataError(err)
 	}
-	fingerprint, err := fingerprintOf(config, fields, files)
+	fingerprint, err := fingerprintOf(config, p.fields, files)
 	if err != nil {
 		return nil, err
 	}
-	output, err := newTableOutput(ctx, step, config.To, fields, source.Markers(), fingerprint)
+	output, err := newTableOutput(ctx, step, config.To, p.fields, p.source.Markers())
 	if err != nil {
 		return nil, err
 	}
-	source.Files = withBytes(ctx, step, files)
-	scoring.Expect(ctx, m, source, p.open)
-	if err := p.run(ctx, output); err != nil {
+	progress := resumable[predictProgress](ctx, step, output, fingerprint)
+	p.source.Files = withBytes(ctx, step, files)
+	scoring.Expect(ctx, m, p.source, p.open)
+	if err := p.run(ctx, step, output, progress); err != nil {
 		return nil, err
 	}
-	if err := caseError(ctx, p.caseCheck); err != nil {
-		return nil, err
-	}
-	if output.encoder.Records == 0 {
+	tally := progress.Tally
+	p.warnOfDurations(step.Notes, tally.PandasTypes)
+	if tally.Records == 0 {
 		return nil, Permanent(fmt.Errorf("no records in %s", files[0].Path))
 	}
-	if p.invalid == int(output.encoder.Records) {
-		return nil, Permanent(fmt.Errorf("no record has a valid prediction; the first is %s: %w", p.firstInvalid, errNotFinite))
+	if tally.Invalid == tally.Records {
+		return nil, Permanent(fmt.Errorf("no record has a valid prediction; the first is %s: %w", tally.FirstInvalid, errNotFinite))
 	}
 	table, err := output.close(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if p.invalid > 0 {
-		step.Notes.Notef("%d records have no valid prediction; the first is %s: %v", p.invalid, p.firstInvalid, errNotFinite)
+	if tally.Invalid > 0 {
+		step.Notes.Notef("%d records have no valid prediction; the first is %s: %v", tally.Invalid, tally.FirstInvalid, errNotFinite)
 	}
 	step.Logger.Debug("predictions written", "records", output.encoder.Records, "bytes", table.Bytes)
 	outputs := map[string]any{"table": table, "records": output.encoder.Records}
-	if p.values > 0 {
-		outputs["unknown_share"] = float64(p.unknown) / float64(p.values)
+	if tally.Values > 0 {
+		outputs["unknown_share"] = float64(tally.Unknown) / float64(tally.Values)
 	}
 	return outputs, nil
 }
@@ -138,7 +133,7 @@ func predictionSource(
 
 // fingerprintOf hashes everything that determines the content of the output table.
 func fingerprintOf(config workflow.PredictConfig, fields []dataloader.Field, files []dataloader.File) (string, error) {
-	parts := []any{config.Model.Digest, config.Model.Schema, config.Header, config.To, fields, files}
+	parts := []any{segmentBytes, config.Model.Digest, config.Model.Schema, config.Header, config.To, fields, files}
 	if isDataset(config.Data) {
 		parts = append(parts, config.Data)
 	}
@@ -153,26 +148,17 @@ func fingerprintOf(config workflow.PredictConfig, fields []dataloader.Field, fil
 	return hex.EncodeToString(sum[:]), err
 }
 
-// predictPipeline scores a table: one goroutine reads records, several run the model, and one writes the results in
-// order.
+// predictPipeline turns the records of a table into those of the output.
 type predictPipeline struct {
 	model  scoring.Model
 	info   scoring.Info
 	source dataloader.Source
 	open   dataloader.Opener
-	notes  *Notes
-	gpus   int
 	top    int // items per record, or 0
-	// caseCheck belongs to the goroutine that reads, until run returns.
-	caseCheck *scoring.CaseCheck
 	// passthrough lists the input columns that are copied to the output.
 	passthrough []string
 	copy        *dataloader.Copy
-	// values counts the categorical values, and unknown those that the model never saw in training.
-	values, unknown int
-	// invalid counts the records whose prediction is not finite. They get missing values.
-	invalid      int
-	firstInvalid dataloader.RecordPlace
+	fields      []dataloader.Field // of the output
 }
 
 // plan returns the columns of the output table, and sets p.passthrough and p.copy.
@@ -274,108 +260,90 @@ func (p *predictPipeline) appendPrediction(dst []string, batch scoring.Predictio
 	return dst, finite
 }
 
-// recordBatch is a batch of records that passes through the pipeline.
-type recordBatch struct {
-	passthrough []string // copied fields, in row-major order
-	locations   []dataloader.RecordPlace
-	records     scoring.Batch
-	predictions scoring.Predictions
+// predictedBatch holds some records of the output table.
+type predictedBatch struct {
+	Fields []string // in row-major order
+	Tally  predictionTally
 }
 
-// batchRecords is the number of records per recordBatch.
-const batchRecords = 1024
+// predictionTally summarizes some records of the output table.
+type predictionTally struct {
+	Records int
+	// Values counts the categorical values, and Unknown those that the model never saw in training.
+	Values, Unknown int
+	// Invalid counts the records whose prediction is not finite. They get missing values.
+	Invalid      int
+	FirstInvalid dataloader.RecordPlace
+	PandasTypes  map[string]string // of the first record
+}
 
-// run writes all records that the output does not have yet.
-func (p *predictPipeline) run(ctx context.Context, output *tableOutput) error {
-	skip := output.encoder.Records
-	produce := func(ctx context.Context, send func(*recordBatch) error) error {
-		return DataError(p.readRecords(ctx, skip, send))
+func (t *predictionTally) add(later predictionTally) {
+	if t.Records == 0 {
+		t.PandasTypes = later.PandasTypes
 	}
-	newWorker := func() func(context.Context, *recordBatch) error { return p.predictBatch }
-	var record []string
-	return inOrder(ctx, max(runtime.GOMAXPROCS(0), p.gpus), produce, newWorker, func(next *recordBatch) error {
-		p.values += next.predictions.Categorical
-		p.unknown += next.predictions.Unknown
-		for i := range next.records.Rows {
-			var finite bool
-			record = append(record[:0], next.passthrough[i*len(p.passthrough):(i+1)*len(p.passthrough)]...)
-			if record, finite = p.appendPrediction(record, next.predictions, i); !finite {
-				p.invalid++
-				if p.invalid == 1 {
-					p.firstInvalid = next.locations[i]
-				}
-				clear(record[len(p.passthrough):])
+	if t.Invalid == 0 {
+		t.FirstInvalid = later.FirstInvalid
+	}
+	t.Records += later.Records
+	t.Values += later.Values
+	t.Unknown += later.Unknown
+	t.Invalid += later.Invalid
+}
+
+// format returns the output records of a batch.
+func (p *predictPipeline) format(b *recordBatch) predictedBatch {
+	tally := predictionTally{Records: b.records.Rows, Values: b.predictions.Categorical, Unknown: b.predictions.Unknown, PandasTypes: b.pandasTypes}
+	numCopied := len(p.passthrough)
+	fields := make([]string, 0, b.records.Rows*len(p.fields))
+	for row := range b.records.Rows {
+		var finite bool
+		fields = append(fields, b.copied[row*numCopied:][:numCopied]...)
+		if fields, finite = p.appendPrediction(fields, b.predictions, row); !finite {
+			if tally.Invalid == 0 {
+				tally.FirstInvalid = b.locations[row]
 			}
+			tally.Invalid++
+			clear(fields[row*len(p.fields)+numCopied:])
+		}
+	}
+	return predictedBatch{fields, tally}
+}
+
+// predictProgress is the batch that is being written, with the tally of the earlier ones.
+type predictProgress struct {
+	At    batchPosition
+	Tally predictionTally
+}
+
+// run writes all records that the output does not have yet. A resumed output may have some records of the batch in progress.
+func (p *predictPipeline) run(ctx context.Context, step Step, output *tableOutput, progress *predictProgress) error {
+	scorer := rawScorer[predictedBatch]{
+		step: step, model: p.model, source: p.source, open: p.open, copy: p.copy, checksCase: true, result: p.format, locate: atPlace,
+	}
+	all, err := scorer.newPass(ctx, func(at batchPosition, b predictedBatch) error {
+		progress.At = at
+		for record := range slices.Chunk(b.Fields[(output.encoder.Records-progress.Tally.Records)*len(p.fields):], len(p.fields)) {
 			if err := output.add(ctx, record); err != nil {
 				return err
 			}
 		}
+		progress.Tally.add(b.Tally)
 		return nil
 	})
-}
-
-// readRecords skips the first skip records and sends the rest in batches.
-func (p *predictPipeline) readRecords(ctx context.Context, skip int, send func(*recordBatch) error) error {
-	next := new(recordBatch)
-	builder := scoring.NewBatchBuilder(p.info, p.source.Markers())
-	flush := func() error {
-		full := next
-		full.records = builder.Take()
-		next = new(recordBatch)
-		return send(full)
-	}
-	index, size := 0, batchSize(p.info)
-	inputs, checked := p.info.Columns(), p.caseCheck.Columns()
-	positions := make([]int, len(checked))
-	for i, name := range checked {
-		positions[i] = len(p.passthrough) + slices.Index(inputs, name)
-	}
-	values := make([]string, len(checked))
-	err := p.copy.Read(ctx, p.open, inputs, func(fields []string, location *dataloader.Place) error {
-		if index == 0 {
-			p.warnOfDurations(location.PandasTypes())
-		}
-		for i, position := range positions {
-			values[i] = fields[position]
-		}
-		p.caseCheck.Add(values)
-		index++
-		if index <= skip {
-			return nil
-		}
-		if err := builder.Add(fields, location); err != nil {
-			return err
-		}
-		next.passthrough = append(next.passthrough, fields[:len(p.passthrough)]...)
-		next.locations = append(next.locations, location.Later())
-		// Padding makes a module's outputs depend slightly on the batch, so a resumed step keeps the same boundaries.
-		if index%size != 0 {
-			return nil
-		}
-		return flush()
-	})
-	if err != nil || builder.Rows() == 0 {
+	if err != nil {
 		return err
 	}
-	return flush()
+	all.start = progress.At
+	return all.run(ctx, step.workers)
 }
 
 // warnOfDurations adds a warning with the unit of each input that is a duration, unless the model records the unit that
 // it was trained on.
-func (p *predictPipeline) warnOfDurations(pandasTypes map[string]string) {
+func (p *predictPipeline) warnOfDurations(notes *Notes, pandasTypes map[string]string) {
 	for _, column := range p.info.Columns() {
 		if unit, ok := strings.CutPrefix(pandasTypes[column], "timedelta64"); ok && p.info.Durations[column] == "" {
-			p.notes.Notef("column %s: the model receives its durations as integers in %s; check that it was trained on that unit",
+			notes.Notef("column %s: the model receives its durations as integers in %s; check that it was trained on that unit",
 				column, strings.Trim(unit, "[]"))
 		}
 	}
-}
-
-// predictBatch runs the model on a batch.
-func (p *predictPipeline) predictBatch(ctx context.Context, next *recordBatch) (err error) {
-	next.predictions, err = p.model.Predict(ctx, next.records)
-	if rejected, ok := errors.AsType[*model.RecordError](err); ok {
-		return Permanent(fmt.Errorf("%s: %w", next.locations[rejected.Record], err))
-	}
-	return err
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -157,7 +158,7 @@ func TestPredictResumesAfterInterruption(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if resumed["table"] != whole["table"] || resumed["records"] != 15_000 {
+		if !reflect.DeepEqual(resumed, whole) || resumed["records"] != 15_000 {
 			t.Errorf("%s after an interruption: %v, without one: %v", name, resumed, whole)
 		}
 		notes, err := store.List(t.Context(), "checkpoints/"+name)

@@ -149,17 +149,18 @@ func (s *Scorer) predictAll(ctx context.Context, step Step, data dataloader.Data
 		return nil, DataError(err)
 	}
 	width := info.Width()
-	builder := scoring.NewBatchBuilder(info, source.Markers())
 	outputs := make([]float32, 0, data.Records*width)
 	var classes []int32
 	isOverruled := false // whether some class is not the most probable one
 	s.replayed = make([]float64, 0, cap(outputs))
-	var failure error // the model's error, which unlike a data error may be transient
-	flush := func() error {
-		p, err := s.Predictor.Predict(ctx, builder.Take())
-		if rejected, ok := errors.AsType[*model.RecordError](err); ok {
-			err = Permanent(atRecord(ctx, s.open, data, len(outputs)/width+rejected.Record, rejected))
-		}
+	scorer := rawScorer[scoring.Predictions]{
+		step: step, model: s.Predictor, source: source, open: s.open,
+		result: func(b *recordBatch) scoring.Predictions { return b.predictions },
+		locate: func(ctx context.Context, b *recordBatch, rejected *model.RecordError, _ error) error {
+			return atRecord(ctx, s.open, data, b.first+rejected.Record, rejected)
+		},
+	}
+	all, err := scorer.newPass(ctx, func(_ batchPosition, p scoring.Predictions) error {
 		s.replayed = append(s.replayed, p.Values...)
 		s.categorical = s.categorical + p.Categorical
 		s.unknown = s.unknown + p.Unknown
@@ -175,20 +176,13 @@ func (s *Scorer) predictAll(ctx context.Context, step Step, data dataloader.Data
 				isOverruled = true
 			}
 		}
-		failure = err
-		return err
-	}
-	err := source.Read(ctx, s.open, info.Columns(), func(fields []string, at *dataloader.Place) error {
-		if err := builder.Add(fields, at); err != nil || builder.Rows() < batchSize(info) {
-			return err
-		}
-		return flush()
+		return nil
 	})
 	if err == nil {
-		err = flush()
+		err = all.run(ctx, step.workers)
 	}
 	if err != nil {
-		return nil, cmp.Or(failure, DataError(err))
+		return nil, err
 	}
 	if isOverruled && edition.Edition(step.Spec.GetEdition()).Has(edition.ScoredLabels) {
 		s.ownClasses = classes

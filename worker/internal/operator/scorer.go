@@ -55,7 +55,8 @@ func openNative(
 		return nil, data, nil, err
 	}
 	data = from.WithSchema(trained.Schema)
-	s = &Scorer{Model: m.ForData(data.Schema), Params: b.Parameters, Network: b.Network, open: step.files().Of(data), threads: scoreThreads(b, m)}
+	s = &Scorer{Model: m.ForData(data.Schema), Params: b.Parameters, Network: b.Network, open: step.files().Of(data)}
+	s.threads, s.workers = scoreThreads(b, m), step.workers
 	releaseRecords, err := s.openRecords(ctx, step, data, b, access)
 	if err != nil {
 		stop()
@@ -117,7 +118,8 @@ type Scorer struct {
 	// Table has the records, unless blocks is set.
 	Table   *dataloader.Table
 	blocks  *blockBatches
-	threads int // the number of batches that are scored at a time; 0 means 1
+	threads int      // the number of batches that are scored at a time; 0 means 1
+	workers *workers // share a pass over all records
 	// Predictor is the same model for raw records. It has the same classes as the table. Only openScorer sets this field.
 	Predictor scoring.Model
 	open      dataloader.Opener // opens the files of the dataset
@@ -161,7 +163,7 @@ func (s *Scorer) numRecords() int { return s.source().Records() }
 // score evaluates some records of the table, and returns their metrics and their count.
 func (s *Scorer) score(ctx context.Context, records []int) (map[string]any, error) {
 	evaluation := s.Model.NewEvaluation()
-	if err := s.evaluateBatches(ctx, evaluation, tableBatches{s, records}, nil); err != nil {
+	if err := s.newPass(evaluation, tableBatches{s, records}, 1, nil).run(ctx, nil); err != nil {
 		return nil, err
 	}
 	return metricsOf(evaluation, len(records)), nil
@@ -179,13 +181,24 @@ func metricsOf(evaluation *model.Evaluation, records int) map[string]any {
 // visit is not nil, it receives each batch that has been added.
 func (s *Scorer) evaluateAll(ctx context.Context, evaluation *model.Evaluation, data dataloader.Dataset, visit func(model.Batch)) error {
 	s.observe(evaluation, data.Schema)
-	if err := s.evaluateBatches(ctx, evaluation, s.source(), visit); err != nil {
-		return LocateRecord(ctx, s.open, data, nil, err)
+	if err := s.evaluateDataset(ctx, evaluation, data, visit); err != nil {
+		return err
 	}
 	if record, found := evaluation.Invalid(); found {
 		return Permanent(InvalidPrediction(ctx, s.open, data, record))
 	}
 	return nil
+}
+
+// evaluateDataset adds the records of data to an evaluation, on all workers of the step. Its errors name the record.
+func (s *Scorer) evaluateDataset(ctx context.Context, evaluation *model.Evaluation, data dataloader.Dataset, visit func(model.Batch)) error {
+	p := s.newPass(evaluation, s.source(), s.workers.size(), visit)
+	compute := p.compute
+	p.compute = func(ctx context.Context, segment int, isWanted func(int) bool, emit func(*outputBatch) error) (int, error) {
+		batches, err := compute(ctx, segment, isWanted, emit)
+		return batches, LocateRecord(ctx, s.open, data, nil, err)
+	}
+	return p.run(ctx, s.workers)
 }
 
 // errNotFinite reports a record for which the model returns NaN or infinity.
@@ -218,7 +231,7 @@ func atRecord(ctx context.Context, open dataloader.Opener, data dataloader.Datas
 
 // Evaluate adds all records to an evaluation.
 func (s *Scorer) Evaluate(ctx context.Context, evaluation *model.Evaluation) error {
-	return s.evaluateBatches(ctx, evaluation, s.source(), nil)
+	return s.newPass(evaluation, s.source(), 1, nil).run(ctx, nil)
 }
 
 // Batches returns the records of the table for model.Model.Select. It returns nil for a model with a catalog, whose towers

@@ -108,7 +108,7 @@ func queryError(ctx context.Context, host sqlquery.Host, err error) error {
 func (step Step) storeRecords(
 	ctx context.Context, to string, fields []dataloader.Field, each func(context.Context, func([]string) error) error,
 ) (cas.File, error) {
-	output, err := newTableOutput(ctx, step, to, fields, model.NewMarkers(edition.Newest, []string{}), "")
+	output, err := newTableOutput(ctx, step, to, fields, model.NewMarkers(edition.Newest, []string{}))
 	if err != nil {
 		return cas.File{}, err
 	}

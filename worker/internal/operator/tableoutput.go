@@ -6,12 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"path"
-	"strings"
 
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/state/taskid"
 )
 
 // tableOutput writes a step's output table to the blob store. After each section it saves a resume state, so that a
@@ -19,10 +19,12 @@ import (
 type tableOutput struct {
 	name        string
 	encoder     *dataloader.Encoder
+	newEncoder  func() (*dataloader.Encoder, error)
 	writer      *cas.Writer
 	store       blob.Store
 	key         string // blob key of the resume state; empty if the table is not resumable
 	fingerprint string // identifies the table's inputs, so that stale resume states are ignored
+	progress    any    // points to the caller's part of the resume state
 }
 
 // resumeState records how much of a table has been written. It is a stored format, so Fingerprint keeps the JSON key
@@ -31,6 +33,7 @@ type resumeState struct {
 	Fingerprint string          `json:"purpose"`
 	Encoder     json.RawMessage `json:"encoder"`
 	Writer      json.RawMessage `json:"writer"`
+	Progress    json.RawMessage `json:"progress"`
 }
 
 // maxResumeBytes limits a resume state, which holds one chunk in base64 and the row group metadata.
@@ -48,28 +51,36 @@ func (step Step) planCopy(ctx context.Context, open dataloader.Opener, source da
 	return c, nil
 }
 
-// newTableOutput starts a table, or resumes one with the same fingerprint that an earlier process of the step started.
-// fingerprint must cover everything that determines the content; if it is empty, the table is not resumable.
-func newTableOutput(ctx context.Context, step Step, name string, fields []dataloader.Field, markers model.Markers, fingerprint string) (*tableOutput, error) {
-	o := &tableOutput{name: name, store: step.Store, fingerprint: fingerprint, writer: cas.New(step.Store).Writer(ctx)}
+// newTableOutput starts a table.
+func newTableOutput(ctx context.Context, step Step, name string, fields []dataloader.Field, markers model.Markers) (*tableOutput, error) {
+	o := &tableOutput{name: name, store: step.Store, writer: cas.New(step.Store).Writer(ctx)}
+	o.newEncoder = func() (*dataloader.Encoder, error) { return dataloader.NewEncoder(name, fields, markers) }
 	var err error
-	if o.encoder, err = dataloader.NewEncoder(name, fields, markers); err != nil {
+	if o.encoder, err = o.newEncoder(); err != nil {
 		return nil, Permanent(err)
-	}
-	// Task IDs start with the run and the step. Keys under this prefix are deleted with the run.
-	if id := strings.Split(step.Spec.GetTaskId(), "/"); fingerprint != "" && len(id) > 2 {
-		o.key = path.Join("checkpoints", id[0], id[1], "output.json")
-		switch err := o.resume(ctx, fields, markers); {
-		case err == nil:
-			step.Logger.Info("resuming the output table", "records", o.encoder.Records)
-		case !errors.Is(err, blob.ErrNotFound): // ErrNotFound is the usual case: there is nothing to resume.
-			step.Logger.Info("restarting the output table from the beginning", "reason", err)
-		}
 	}
 	return o, nil
 }
 
-func (o *tableOutput) resume(ctx context.Context, fields []dataloader.Field, markers model.Markers) error {
+// resumable makes an empty table resumable, and continues one with the same fingerprint that an earlier process of the step has
+// started. fingerprint must cover everything that determines the content. The result is saved and restored with the table.
+func resumable[Progress any](ctx context.Context, step Step, o *tableOutput, fingerprint string) *Progress {
+	progress := new(Progress)
+	id, err := taskid.Parse(step.Spec.GetTaskId())
+	if err != nil { // The step runs outside a cluster.
+		return progress
+	}
+	o.key, o.fingerprint, o.progress = path.Join("checkpoints", id.Run, id.Step, "output.json"), fingerprint, progress // It is deleted with the run.
+	switch err := o.resume(ctx); {
+	case err == nil:
+		step.Logger.Info("resuming the output table", "records", o.encoder.Records)
+	case !errors.Is(err, blob.ErrNotFound): // ErrNotFound is the usual case: there is nothing to resume.
+		step.Logger.Info("restarting the output table from the beginning", "reason", err)
+	}
+	return progress
+}
+
+func (o *tableOutput) resume(ctx context.Context) error {
 	content, err := o.store.Get(ctx, o.key, maxResumeBytes)
 	if err != nil {
 		return err
@@ -85,11 +96,14 @@ func (o *tableOutput) resume(ctx context.Context, fields []dataloader.Field, mar
 	if err != nil {
 		return err
 	}
-	encoder, err := dataloader.NewEncoder(o.name, fields, markers)
+	encoder, err := o.newEncoder()
 	if err != nil {
 		return err
 	}
 	if err := encoder.Restore(state.Encoder); err != nil {
+		return err
+	}
+	if err := json.Unmarshal(state.Progress, o.progress); err != nil {
 		return err
 	}
 	o.writer, o.encoder = writer, encoder
@@ -113,6 +127,9 @@ func (o *tableOutput) add(ctx context.Context, record []string) error {
 		return err
 	}
 	if state.Writer, err = o.writer.State(); err != nil {
+		return err
+	}
+	if state.Progress, err = json.Marshal(o.progress); err != nil {
 		return err
 	}
 	content, err := json.Marshal(state)

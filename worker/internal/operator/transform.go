@@ -55,7 +55,7 @@ func transform(ctx context.Context, step Step, config workflow.TransformConfig, 
 			return nil, DataError(joinError(j.data, err))
 		}
 	}
-	output, err := newTableOutput(ctx, step, t.config.To, t.outputFields(), t.markers, "")
+	output, err := newTableOutput(ctx, step, t.config.To, t.outputFields(), t.markers)
 	if err != nil {
 		return nil, err
 	}

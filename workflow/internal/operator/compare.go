@@ -34,6 +34,8 @@ type CompareConfig struct {
 	Read   dataloader.ReadOptions `json:"read,omitzero"`
 	// ZeroAsMissing is ExportConfig.ZeroAsMissing for a model file.
 	ZeroAsMissing *bool `json:"zero_as_missing,omitempty"`
+	// Workers is the number of processes that score the records; 0 means 1.
+	Workers int `json:"workers,omitempty"`
 }
 
 var _ = register(Operator{
@@ -59,6 +61,7 @@ var _ = register(Operator{
 		scoredHeaderSetting,
 		scoredReadSetting,
 		zeroAsMissingSetting,
+		scoringWorkersSetting,
 	),
 	Outputs: []Output{
 		{Name: "better", Kind: Boolean, Doc: "Whether the new model should replace the baseline."},
@@ -73,7 +76,7 @@ var _ = register(Operator{
 		{Name: "records", Kind: Integer, Doc: "Number of records that were scored."},
 		{Name: "left_out", Kind: Integer, Doc: "Number of records that were left out, because a model was or may have been trained on them."},
 	},
-	Gang: oneWorker, Retries: 1,
+	Gang: severalWorkers, Retries: 1,
 	rule: func(config map[string]any, _ *syntax.Node) (setting, problem string) {
 		moveRankingMetric(config)
 		if config["at_least"] != nil && config["tolerance"] != nil {

@@ -2,6 +2,7 @@ package operator
 
 import (
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -29,6 +30,8 @@ type EvaluateConfig struct {
 	Read   dataloader.ReadOptions `json:"read,omitzero"`
 	// ZeroAsMissing is ExportConfig.ZeroAsMissing for a model file.
 	ZeroAsMissing *bool `json:"zero_as_missing,omitempty"`
+	// Workers is the number of processes that score the records; 0 means 1.
+	Workers int `json:"workers,omitempty"`
 }
 
 var _ = register(Operator{
@@ -51,6 +54,7 @@ var _ = register(Operator{
 		scoredHeaderSetting,
 		scoredReadSetting,
 		zeroAsMissingSetting,
+		scoringWorkersSetting,
 	),
 	Outputs: []Output{
 		{Name: "accuracy", Kind: Number, Doc: "Classification: fraction of the records whose class was predicted correctly."},
@@ -85,5 +89,12 @@ var _ = register(Operator{
 		{Name: "items", Kind: Integer, Doc: "For a model with a catalog: number of items that were ranked."},
 		{Name: "slices", Kind: List, Doc: "The same metrics for each value of each slice."},
 	},
-	Gang: oneWorker, Retries: 1, rule: evaluateRule, moreOutputs: requestedOutputs,
+	Gang: severalWorkers, Retries: 1, rule: evaluateRule, moreOutputs: requestedOutputs,
 })
+
+// scoringWorkersSetting is shared by the operators that score records.
+var scoringWorkersSetting = Setting{
+	Name: "workers", Since: edition.SharedScoring, Early: true, Type: Type{Kind: Integer, Range: Between(1, 1024)},
+	Doc: "Number of worker processes that score the records side by side. Each loads the model, and gets the step's resources. " +
+		"It affects speed, not the result. Default: 1.",
+}

@@ -23,6 +23,8 @@ type PredictConfig struct {
 	To string `json:"to,omitempty"`
 	// ZeroAsMissing is ExportConfig.ZeroAsMissing for a model file.
 	ZeroAsMissing *bool `json:"zero_as_missing,omitempty"`
+	// Workers is the number of processes that score the records; 0 means 1.
+	Workers int `json:"workers,omitempty"`
 }
 
 var _ = register(Operator{
@@ -44,11 +46,12 @@ var _ = register(Operator{
 		Setting{Name: "exclude", Type: Type{Kind: Text}, Doc: "With 'top': column that lists the items to omit for each record, separated by |."},
 		toSetting("predictions.csv"),
 		zeroAsMissingSetting,
+		scoringWorkersSetting,
 	),
 	Outputs: []Output{
 		{Name: "table", Kind: File, Doc: "Table with the predictions."},
 		{Name: "records", Kind: Integer, Doc: "Number of records."},
 		{Name: "unknown_share", Kind: Number, Doc: "Fraction of the categorical values that were not seen in training. The model has no information about these values."},
 	},
-	Gang: oneWorker, Retries: 1, Restarts: 10, rule: toRule,
+	Gang: severalWorkers, Retries: 1, Restarts: 10, rule: toRule,
 })

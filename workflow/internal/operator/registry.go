@@ -72,6 +72,9 @@ type Place struct {
 // oneWorker is the gang of an operator that runs in a single worker process.
 var oneWorker = []Place{{Role: weirv1.Role_ROLE_WORKER}}
 
+// severalWorkers is the gang of an operator that divides its work among the processes that its setting "workers" counts.
+var severalWorkers = []Place{{Role: weirv1.Role_ROLE_WORKER, Count: "workers"}}
+
 // registry holds the built-in operators. Only register modifies it, while the package is initialized.
 var registry []Operator
 

@@ -8,7 +8,6 @@ import (
 	"strconv"
 	"strings"
 
-	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/humanize"
 	"github.com/weir-ml/weir/internal/text/datetime"
@@ -147,7 +146,7 @@ var _ = register(Operator{
 		{Name: "bad_records", Kind: Integer, Doc: "Number of unreadable records that were skipped."},
 		{Name: "merged_values", Kind: Integer, Doc: "Number of values whose different spellings, such as 7 and 7.0, were merged. It is an estimate if there are very many values."},
 	},
-	Gang: []Place{{Role: weirv1.Role_ROLE_WORKER, Count: "workers"}}, Retries: 1, rule: splitRule, checkColumns: checkSplitColumns,
+	Gang: severalWorkers, Retries: 1, rule: splitRule, checkColumns: checkSplitColumns,
 })
 
 // categoryRule returns a rule that validates the list of categorical features in a setting, unless it comes from
