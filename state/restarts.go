@@ -151,7 +151,7 @@ func (c change) diedTogether(o proc.Ref) bool {
 		return c.hasRecentLoss(o)
 	}
 	if c.Has(rules.Chains) && !proc.IsTraining(step) && o.ID.Role == weirv1.Role_ROLE_WORKER {
-		return c.now.Before(step.NotBefore.AsTime()) // No replacement has started since the last loss.
+		return !c.now.After(step.NotBefore.AsTime()) // No replacement has started since the last loss.
 	}
 	if step.Assignment == nil || !proc.IsMember(step.Assignment, lost.Id) {
 		return false
