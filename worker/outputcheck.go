@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
@@ -47,10 +48,25 @@ func (t *trainer) readCheckpoint(ctx context.Context, key string) error {
 	if err != nil {
 		return err
 	}
-	if _, storedBytes := manifest.Sizes(); storedBytes > maxRereadBytes && manifest.Version == t.config.LastVersion() {
-		return nil
+	if manifest.Version == t.config.LastVersion() {
+		if _, storedBytes := manifest.Sizes(); storedBytes > maxRereadBytes {
+			return nil
+		}
+		dropReusedRows(manifest)
 	}
 	return manifest.Verify(ctx, t.cfg.Store)
+}
+
+// dropReusedRows removes the chunks that a checkpoint has kept from earlier ones from its incremental tables. The servers have
+// just verified them for the planned last checkpoint, and they are most of a warm start's.
+func dropReusedRows(m *checkpoint.Manifest) {
+	for _, part := range m.Parts {
+		for i, table := range part.Tables {
+			part.Tables[i].Chunks = slices.DeleteFunc(table.Chunks, func(c checkpoint.Chunk) bool {
+				return c.Dir != "" && (c.Dir != table.Dir || c.Born != m.Version)
+			})
+		}
+	}
 }
 
 // requestRollback reports a damaged checkpoint, and waits until the assignment of the new lineage cancels ctx. It returns nil
