@@ -96,6 +96,9 @@ func (s *host) loadShards(g *gang) ([]loadedShard, error) {
 	if err = cmp.Or(group.Wait(), tables.Wait()); err == nil && from.stored != nil {
 		err = from.stored.Verify()
 	}
+	if err == nil && from.start != nil {
+		s.shareInherited(from.start.Checkpoint(), s.tableDir(g.GetTraining()), shards)
+	}
 	return shards, err
 }
 

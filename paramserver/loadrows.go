@@ -67,25 +67,35 @@ func (l *loadedShard) restoreRows(sources []modelreader.Pieces, mayKeep func(che
 	return nil
 }
 
-// inheritTables fills the tables of a warm start. The job shares the chunks that it inherits unchanged, unless they belong to
+// inheritTables fills the tables of a warm start. The layouts get the chunks that it inherits unchanged, unless they belong to
 // another team (TE4).
 func (s *host) inheritTables(start *warmstart.Start, cfg shard.Config, dir tablestore.Dir, loaded *loadedShard) error {
-	var shared []string
 	err := loaded.restoreRows(s.inheritRows(start, cfg), func(chunk checkpoint.Chunk) bool {
-		if dir == "" || chunk.Dir == "" || tablestore.Dir(chunk.Dir).Team() != dir.Team() {
-			return false
-		}
-		shared = append(shared, chunk.Key(""))
-		return true
+		return dir != "" && chunk.Dir != "" && tablestore.Dir(chunk.Dir).Team() == dir.Team()
 	})
-	if err != nil || shared == nil {
-		return warmStartError(start.WithRemedy(err))
+	return warmStartError(start.WithRemedy(err))
+}
+
+// shareInherited holds the chunks of the earlier model's manifest that the partitions may keep, or else clears their layouts.
+// It does so for all partitions together, so that the number of requests does not grow with them.
+func (s *host) shareInherited(manifest string, dir tablestore.Dir, shards []loadedShard) {
+	var shared []string
+	for _, loaded := range shards {
+		for _, layout := range loaded.layouts {
+			for _, chunk := range layout.Chunks() {
+				shared = append(shared, chunk.Key(""))
+			}
+		}
 	}
-	if isShared, err := dir.Share(s.ctx, s.cfg.Store, start.Checkpoint(), shared); !isShared {
-		s.cfg.Logger.Warn("cannot share the earlier model's rows; the first checkpoint writes all of them", "partition", cfg.Partition, "err", err)
-		loaded.layouts = nil
+	if shared == nil {
+		return
 	}
-	return nil
+	if isShared, err := dir.Share(s.ctx, s.cfg.Store, manifest, shared); !isShared {
+		s.cfg.Logger.Warn("cannot share the earlier model's rows; the first checkpoint writes all of them", "err", err)
+		for i := range shards {
+			shards[i].layouts = nil
+		}
+	}
 }
 
 // inheritRows returns the sources with which a partition begins a warm start, in the order of shard.State.Tables.
