@@ -198,24 +198,32 @@ func (s Store) write(ctx context.Context, digest string, h header, content []byt
 
 // Missing returns the digests that are not stored, and refreshes the modification time of the others.
 func (s Store) Missing(ctx context.Context, digests []string) (missing []string, err error) {
+	return selectDigests(ctx, digests, func(ctx context.Context, digest string) (bool, error) {
+		exists, err := s.blobs.Touch(ctx, Prefix+digest)
+		return !exists, err
+	})
+}
+
+// selectDigests returns the digests that pass a test, in their order. It runs the tests concurrently.
+func selectDigests(ctx context.Context, digests []string, test func(ctx context.Context, digest string) (bool, error)) (selected []string, err error) {
 	for _, digest := range digests {
 		if err := CheckDigest(digest); err != nil {
 			return nil, err
 		}
 	}
-	exists := make([]bool, len(digests)) // A bucket touches an old object by copying it, which takes memory.
+	passes := make([]bool, len(digests)) // A bucket touches an old object by copying it, which takes memory.
 	if err := readahead.Each(ctx, len(digests), readahead.AtMost(ChunkBytes), func(ctx context.Context, i int) (err error) {
-		exists[i], err = s.blobs.Touch(ctx, Prefix+digests[i])
+		passes[i], err = test(ctx, digests[i])
 		return err
 	}); err != nil {
 		return nil, err
 	}
 	for i, digest := range digests {
-		if !exists[i] {
-			missing = append(missing, digest)
+		if passes[i] {
+			selected = append(selected, digest)
 		}
 	}
-	return missing, nil
+	return selected, nil
 }
 
 // Join creates an object from stored chunks. It trusts the caller's digest, since verifying it would mean rereading

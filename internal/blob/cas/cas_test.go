@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"math/rand/v2"
+	"sync"
 	"testing"
 
 	"github.com/weir-ml/weir/internal/blob"
@@ -15,12 +16,16 @@ import (
 // countingStore counts the objects created.
 type countingStore struct {
 	blob.Store
+
+	mu      sync.Mutex // guards the fields below
 	written int
 	// failAt, if positive, makes the nth Create from now fail.
 	failAt int
 }
 
 func (c *countingStore) Create(ctx context.Context, key string, content []byte) (bool, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	c.failAt--
 	if c.failAt == 0 {
 		return false, errors.New("the connection broke")

@@ -5,17 +5,13 @@ import (
 	"io"
 	"strings"
 	"sync"
-	"sync/atomic"
 
-	"golang.org/x/sync/errgroup"
+	"github.com/weir-ml/weir/internal/wait/readahead"
 )
 
 // A list is an object whose lines are the digests of the chunks of some content. The content has no digest of its own, so
 // each byte is hashed once, and the chunks are transferred in parallel. The collector does not follow lists, so they
 // belong under a prefix that is deleted as a whole.
-
-// listTransfers is how many chunks of one list are uploaded or downloaded at once.
-const listTransfers = 4
 
 var chunkBuffers = sync.Pool{New: func() any { return new([leafHeaderBytes + ChunkBytes]byte) }}
 
@@ -75,21 +71,9 @@ func (s Store) GetList(ctx context.Context, digest string, size int64, target io
 
 // eachChunk calls transfer concurrently for the chunks of some content, until one call fails.
 func eachChunk(ctx context.Context, size int64, transfer func(ctx context.Context, offset, length int64) error) error {
-	group, ctx := errgroup.WithContext(ctx)
-	var claimed atomic.Int64
-	for range listTransfers {
-		group.Go(func() error {
-			for ctx.Err() == nil {
-				offset := claimed.Add(ChunkBytes) - ChunkBytes
-				if offset >= size {
-					return nil
-				}
-				if err := transfer(ctx, offset, min(ChunkBytes, size-offset)); err != nil {
-					return err
-				}
-			}
-			return ctx.Err()
-		})
-	}
-	return group.Wait()
+	const transferBytes = 2 * ChunkBytes // A chunk is in memory both raw and as stored.
+	return readahead.Each(ctx, int(numChunks(size)), readahead.AtMost(transferBytes), func(ctx context.Context, i int) error {
+		offset := int64(i) * ChunkBytes
+		return transfer(ctx, offset, min(ChunkBytes, size-offset))
+	})
 }

@@ -129,6 +129,7 @@ func (s Store) ResolveRuns(ctx context.Context, runs []*weirv1.Run, limit int) e
 		budget -= proto.Size(run)
 	}
 	cache := make(map[string]string) // Settings repeat the outputs that they reference, and runs repeat each other's.
+	values := make(resolvedValues)
 	inline := func(value *string) error {
 		resolved, ok := cache[*value]
 		if !ok {
@@ -136,7 +137,7 @@ func (s Store) ResolveRuns(ctx context.Context, runs []*weirv1.Run, limit int) e
 			if err != nil || minBytes == 0 || minBytes > int64(budget) {
 				return err
 			}
-			resolved, err = s.Resolve(ctx, *value)
+			resolved, err = s.resolve(ctx, *value, values)
 			if errors.Is(err, blob.ErrNotFound) {
 				return nil
 			}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/wait/readahead"
 )
 
 // SuspectPrefix has an empty marker for each object in which a reader has found damage. Storing known content costs no
@@ -31,20 +32,12 @@ func damaged(digest, format string, args ...any) error {
 
 // Unusable is like Missing, but also returns the objects that are known to be damaged.
 func (s Store) Unusable(ctx context.Context, digests []string) (unusable []string, err error) {
-	for _, digest := range digests {
-		missing, err := s.Missing(ctx, []string{digest})
-		isUnusable := len(missing) > 0
-		if err == nil && !isUnusable {
-			isUnusable, err = s.needsRepair(ctx, digest)
+	return selectDigests(ctx, digests, func(ctx context.Context, digest string) (bool, error) {
+		if exists, err := s.blobs.Touch(ctx, Prefix+digest); !exists {
+			return true, err
 		}
-		if err != nil {
-			return nil, err
-		}
-		if isUnusable {
-			unusable = append(unusable, digest)
-		}
-	}
-	return unusable, nil
+		return s.needsRepair(ctx, digest)
+	})
 }
 
 // needsRepair reports whether an object is a suspect, and really damaged. It clears the marker of an intact one.
@@ -85,7 +78,8 @@ const sampleBlobs = 4
 
 // InspectSample looks for damage in the first few of some objects, so that a small upload repairs even what nobody has read.
 func (s Store) InspectSample(ctx context.Context, digests []string) {
-	for _, digest := range digests[:min(len(digests), sampleBlobs)] {
-		_, _, _ = s.read(ctx, digest) // It marks what is damaged.
-	}
+	_ = readahead.Each(ctx, min(len(digests), sampleBlobs), readahead.AtMost(ChunkBytes), func(ctx context.Context, i int) error {
+		_, _, _ = s.read(ctx, digests[i]) // It marks what is damaged.
+		return nil
+	}) // It fails only if ctx ends.
 }

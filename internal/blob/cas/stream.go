@@ -24,8 +24,15 @@ type Writer struct {
 	bytes  int64
 	chunks []string
 	deps   []string
-	buffer []byte // the current chunk, not yet stored
+	full   [][]byte // complete chunks that are not stored yet, fewer than chunksAtOnce
+	buffer []byte   // the current chunk, which follows them
+	spare  [][]byte // empty buffers of stored chunks
+	err    error    // of the first failed flush, after which the hash covers more than the chunks
 }
+
+// chunksAtOnce is how many chunks a Writer stores, and a sequential Reader loads, together. Both do so within a call, so
+// they leave no request behind when they are abandoned.
+const chunksAtOnce = 4
 
 // Writer starts a new object, which exists once Close succeeds. An abandoned Writer needs no cleanup.
 func (s Store) Writer(ctx context.Context) *Writer {
@@ -33,17 +40,23 @@ func (s Store) Writer(ctx context.Context) *Writer {
 }
 
 func (w *Writer) Write(p []byte) (int, error) {
+	if w.err != nil {
+		return 0, w.err
+	}
 	written := len(p)
 	w.hasher.Write(p)
 	w.bytes += int64(len(p))
 	for len(p) > 0 {
-		if len(w.buffer) == ChunkBytes { // A full chunk is flushed only once more data follows it.
+		if len(w.buffer) == ChunkBytes { // A full chunk ends only once more data follows it.
+			w.endChunk()
+		}
+		if len(w.full) == chunksAtOnce {
 			if err := w.flush(); err != nil {
 				return 0, err
 			}
 		}
 		if w.buffer == nil {
-			w.buffer = make([]byte, 0, min(max(len(p), 64<<10), ChunkBytes))
+			w.buffer = w.newBuffer(len(p))
 		}
 		n := min(ChunkBytes-len(w.buffer), len(p))
 		w.buffer, p = append(w.buffer, p[:n]...), p[n:]
@@ -51,17 +64,43 @@ func (w *Writer) Write(p []byte) (int, error) {
 	return written, nil
 }
 
+// newBuffer returns an empty buffer for a chunk of which size bytes are at hand.
+func (w *Writer) newBuffer(size int) (buffer []byte) {
+	if len(w.spare) > 0 {
+		buffer, w.spare = w.spare[0], w.spare[1:]
+		return buffer
+	}
+	return make([]byte, 0, min(max(size, 64<<10), ChunkBytes))
+}
+
+func (w *Writer) endChunk() { w.full, w.buffer = append(w.full, w.buffer), nil }
+
+// flush stores the complete chunks.
 func (w *Writer) flush() error {
-	chunk, err := w.store.Put(w.ctx, w.buffer)
-	w.chunks, w.buffer = append(w.chunks, chunk.Digest), w.buffer[:0]
-	return err
+	if w.err != nil {
+		return w.err
+	}
+	put := func(ctx context.Context, i int) (Ref, error) { return w.store.Put(ctx, w.full[i]) }
+	for chunk, err := range readahead.InOrder(w.ctx, len(w.full), readahead.AtMost(ChunkBytes), put) {
+		if err != nil {
+			w.err = err
+			return err
+		}
+		w.chunks = append(w.chunks, chunk.Digest)
+	}
+	for _, buffer := range w.full {
+		w.spare = append(w.spare, buffer[:0])
+	}
+	w.full = nil
+	return nil
 }
 
 // Close stores the remaining data and returns the Ref of the whole content.
 func (w *Writer) Close() (Ref, error) {
-	if len(w.chunks) == 0 {
+	if len(w.chunks)+len(w.full) == 0 {
 		return w.store.Put(w.ctx, w.buffer, w.deps...)
 	}
+	w.endChunk()
 	if err := w.flush(); err != nil {
 		return Ref{}, err
 	}
@@ -78,15 +117,12 @@ type Reader struct {
 	header header
 	offset int64 // position of the next Read
 
-	mu    *sync.Mutex    // guards cache
-	cache map[int][]byte // cached chunks, by index
+	content []byte // of an object without chunks
+	cache   *chunkCache
 }
 
-// maxCachedChunks is the size of a Reader's chunk cache. Formats such as Parquet alternate between a few offsets.
-const maxCachedChunks = 4
-
 func newReader(ctx context.Context, s Store, digest string, h header) *Reader {
-	return &Reader{ctx: ctx, store: s, digest: digest, header: h, mu: new(sync.Mutex), cache: make(map[int][]byte)}
+	return &Reader{ctx: ctx, store: s, digest: digest, header: h, cache: new(chunkCache)}
 }
 
 // Open returns a Reader for an object. ctx applies to all of its reads.
@@ -104,14 +140,14 @@ func (s Store) Open(ctx context.Context, digest string) (*Reader, error) {
 		if err != nil {
 			return nil, err
 		}
-		r.cache[0] = content
+		r.content = content
 	}
 	return r, nil
 }
 
 // Clone returns a Reader at the start of the same object, which shares the chunk cache of r. ctx applies to its reads.
 func (r *Reader) Clone(ctx context.Context) *Reader {
-	return &Reader{ctx: ctx, store: r.store, digest: r.digest, header: r.header, mu: r.mu, cache: r.cache}
+	return &Reader{ctx: ctx, store: r.store, digest: r.digest, header: r.header, content: r.content, cache: r.cache}
 }
 
 // Digest returns the digest of the content.
@@ -159,7 +195,7 @@ func (r *Reader) ReadAt(p []byte, offset int64) (n int, err error) {
 		if offset >= r.header.Bytes {
 			return n, io.EOF
 		}
-		chunk, err := r.chunk(int(offset / ChunkBytes))
+		chunk, err := r.chunk(int(offset/ChunkBytes), offset%ChunkBytes+int64(len(p)-n) >= ChunkBytes)
 		if err != nil {
 			return n, err
 		}
@@ -169,30 +205,26 @@ func (r *Reader) ReadAt(p []byte, offset int64) (n int, err error) {
 	return n, nil
 }
 
-// chunk returns the chunk with the given index. The caller must not modify it.
-func (r *Reader) chunk(index int) ([]byte, error) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if content, ok := r.cache[index]; ok {
-		return content, nil
+// chunk returns the chunk with the given index, which the caller must not modify. toEnd is set if the caller reads its last byte.
+func (r *Reader) chunk(index int, toEnd bool) ([]byte, error) {
+	if len(r.header.Chunks) == 0 {
+		return r.content, nil
 	}
-	content, err := r.load(r.ctx, index)
-	if err != nil {
-		return nil, err
-	}
-	if len(r.cache) == maxCachedChunks {
-		// Reads are sequential or clustered, so evict the most distant chunk.
-		distance := func(i int) int { return max(i-index, index-i) }
-		furthest := index
-		for i := range r.cache {
-			if distance(i) > distance(furthest) {
-				furthest = i
-			}
+	for {
+		chunk, claimed := r.cache.use(index, len(r.header.Chunks), toEnd)
+		var loads sync.WaitGroup
+		for _, c := range claimed {
+			loads.Go(func() {
+				c.content, c.err = r.load(r.ctx, c.index)
+				r.cache.finish(c)
+			})
 		}
-		delete(r.cache, furthest)
+		loads.Wait()
+		<-chunk.loaded
+		if chunk.err == nil || len(claimed) > 0 { // Another call may have failed because its own context has ended.
+			return chunk.content, chunk.err
+		}
 	}
-	r.cache[index] = content
-	return content, nil
 }
 
 // load reads and verifies a chunk, without the cache.
@@ -221,7 +253,7 @@ func (r *Reader) WriteTo(w io.Writer) (written int64, err error) {
 	hasher := sha256.New()
 	read := func(ctx context.Context, index int) ([]byte, error) {
 		if len(r.header.Chunks) == 0 {
-			return r.chunk(index) // Open has cached it.
+			return r.content, nil
 		}
 		return r.load(ctx, index)
 	}
@@ -251,8 +283,11 @@ type writerState struct {
 	Buffer []byte   `json:"buffer,omitempty"`
 }
 
-// State serializes the Writer's progress, so that another process can continue with Resume.
+// State stores the complete chunks and serializes the Writer's progress, so that another process can continue with Resume.
 func (w *Writer) State() ([]byte, error) {
+	if err := w.flush(); err != nil {
+		return nil, err
+	}
 	sum, err := w.hashState()
 	if err != nil {
 		return nil, err

@@ -93,16 +93,24 @@ func (s Store) putValue(ctx context.Context, value []byte) (json.RawMessage, err
 
 // Resolve reverses Pack, replacing references to stored values with their content. File references are unchanged.
 func (s Store) Resolve(ctx context.Context, value string) (string, error) {
+	return s.resolve(ctx, value, make(resolvedValues))
+}
+
+// resolvedValues has the stored values that were read, by digest, with their references replaced.
+type resolvedValues map[string]resolvedValue
+
+type resolvedValue struct {
+	content any
+	bytes   int64
+}
+
+// resolve implements Resolve. It reads only the values that cache lacks, and adds them.
+func (s Store) resolve(ctx context.Context, value string, cache resolvedValues) (string, error) {
 	if !strings.Contains(value, "$object") {
 		return value, nil
 	}
 	// A value may reference one object many times. Each occurrence counts against the budget with its fully expanded
 	// size, which stops exponential blowup.
-	type resolved struct {
-		content any
-		bytes   int64
-	}
-	cache := make(map[string]resolved)
 	budget := int64(maxValueBytes)
 	var resolve func(r reference) (any, error)
 	resolve = func(r reference) (any, error) {
@@ -127,7 +135,9 @@ func (s Store) Resolve(ctx context.Context, value string) (string, error) {
 			return nil, fmt.Errorf("object %s is not valid JSON: %w", r.Value, err)
 		}
 		decoded, err = replace(decoded, resolve)
-		cache[r.Value] = resolved{decoded, prevBudget - budget}
+		if err == nil {
+			cache[r.Value] = resolvedValue{decoded, prevBudget - budget}
+		}
 		return decoded, err
 	}
 	return replaceIn(value, resolve)
