@@ -17,7 +17,7 @@ type File = cas.File
 
 // StoreContent uploads a stream of any length to the blob store and returns its reference.
 func StoreContent(ctx context.Context, control weirv1.ControlClient, content io.Reader) (Ref, error) {
-	return (&uploader{control: control}).storeStream(ctx, content, "")
+	return (&uploader{control: control, slots: newSlots()}).storeStream(ctx, content, "")
 }
 
 // StoreModel uploads the files of an imported model and returns the model version. The caller must set its name. paths

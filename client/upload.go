@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -10,14 +11,18 @@ import (
 	"io"
 	"os"
 	"slices"
+	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 	"google.golang.org/grpc"
 
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob/cas"
 	"github.com/weir-ml/weir/internal/control"
+	"github.com/weir-ml/weir/internal/wait/readahead"
 )
 
 const (
@@ -26,16 +31,26 @@ const (
 	digestsPerRequest = 10_000
 )
 
+// windowBytes is how much of a stream is looked up with one request.
+const windowBytes = 4 * messageBytes
+
 // uploader stores content through the coordinators.
 type uploader struct {
-	control       weirv1.ControlClient
+	control weirv1.ControlClient
+	// slots bounds the requests with content and the memory: a slot is held from reading a window or a batch of small files
+	// until it is stored.
+	slots *semaphore.Weighted
+
+	mu            sync.Mutex // guards stored, and the calls of progress
 	progress      Progress
 	stored, total int64
 }
 
 func newUploader(cluster weirv1.ControlClient, progress Progress) *uploader {
-	return &uploader{control: timeoutClient{cluster}, progress: progress}
+	return &uploader{control: timeoutClient{cluster}, slots: newSlots(), progress: progress}
 }
+
+func newSlots() *semaphore.Weighted { return semaphore.NewWeighted(control.ConcurrentUploads) }
 
 // timeoutClient adds a deadline to blob store calls, so that an unresponsive store is reported to the user. Without a
 // deadline, the client would retry across coordinators forever.
@@ -95,40 +110,14 @@ func (u *uploader) store(ctx context.Context, files []*weirv1.InputFile) error {
 	for _, file := range missing {
 		u.total += int64(file.GetBytes())
 	}
-	// Small files share a request.
-	var contents [][]byte
-	size := 0
-	send := func() error {
-		if len(contents) == 0 {
-			return nil
+	batches := batchesOf(missing)
+	err = readahead.Each(ctx, len(batches), readahead.AtMost(windowBytes), func(ctx context.Context, i int) error {
+		if first := batches[i][0]; first.GetBytes() > cas.ChunkBytes {
+			return u.storeLarge(ctx, first)
 		}
-		_, err := u.control.StoreObjects(ctx, &weirv1.StoreObjectsRequest{Contents: contents})
-		u.addProgress(int64(size))
-		contents, size = nil, 0
-		return err
-	}
-	for _, file := range missing {
-		if file.GetBytes() > cas.ChunkBytes {
-			if err := u.storeLarge(ctx, file); err != nil {
-				return err
-			}
-			continue
-		}
-		content, err := os.ReadFile(file.GetPath())
-		if err != nil {
-			return err
-		}
-		if cas.Digest(content) != file.GetSha256() {
-			return changedError(file.GetPath())
-		}
-		if size+len(content) > messageBytes {
-			if err := send(); err != nil {
-				return err
-			}
-		}
-		contents, size = append(contents, content), size+len(content)
-	}
-	if err := send(); err != nil {
+		return u.storeSmall(ctx, batches[i])
+	})
+	if err != nil {
 		return err
 	}
 	for _, file := range files {
@@ -137,11 +126,66 @@ func (u *uploader) store(ctx context.Context, files []*weirv1.InputFile) error {
 	return nil
 }
 
+// batchesOf groups the files of one chunk into requests. A larger file is a batch by itself.
+func batchesOf(files []*weirv1.InputFile) (batches [][]*weirv1.InputFile) {
+	var small []*weirv1.InputFile
+	var size uint64
+	for _, file := range files {
+		if file.GetBytes() > cas.ChunkBytes {
+			batches = append(batches, []*weirv1.InputFile{file})
+			continue
+		}
+		if size+file.GetBytes() > messageBytes {
+			batches, small, size = append(batches, small), nil, 0
+		}
+		small, size = append(small, file), size+file.GetBytes()
+	}
+	if len(small) > 0 {
+		batches = append(batches, small)
+	}
+	return batches
+}
+
+// storeSmall uploads files with one request.
+func (u *uploader) storeSmall(ctx context.Context, files []*weirv1.InputFile) error {
+	if err := u.slots.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer u.slots.Release(1)
+	var contents [][]byte
+	for _, file := range files {
+		content, err := os.ReadFile(file.GetPath())
+		if err != nil {
+			return err
+		}
+		if cas.Digest(content) != file.GetSha256() {
+			return changedError(file.GetPath())
+		}
+		contents = append(contents, content)
+	}
+	return u.send(ctx, contents)
+}
+
+// send stores contents with one request.
+func (u *uploader) send(ctx context.Context, contents [][]byte) error {
+	if _, err := u.control.StoreObjects(ctx, &weirv1.StoreObjectsRequest{Contents: contents}); err != nil {
+		return err
+	}
+	size := 0
+	for _, content := range contents {
+		size += len(content)
+	}
+	u.addProgress(int64(size))
+	return nil
+}
+
 func changedError(path string) error {
 	return fmt.Errorf("%s changed during the upload; submit again when no process is writing to it", path)
 }
 
 func (u *uploader) addProgress(stored int64) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
 	u.stored += stored
 	if u.progress != nil {
 		u.progress(u.stored, u.total)
@@ -188,30 +232,10 @@ func (u *uploader) storeLarge(ctx context.Context, file *weirv1.InputFile) error
 // storeStream uploads content of any length in chunks, and then joins the chunks into one object. If wantDigest is not
 // empty and differs from the content's digest, the join is skipped; the caller must check the returned digest.
 func (u *uploader) storeStream(ctx context.Context, content io.Reader, wantDigest string) (cas.Ref, error) {
-	hash := sha256.New()
-	var digests []string
-	var ref cas.Ref
-	for window := make([]byte, 4*messageBytes); ; {
-		n, err := io.ReadFull(content, window)
-		if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
-			return ref, err
-		}
-		last := err != nil
-		hash.Write(window[:n])
-		ref.Bytes += int64(n)
-		var chunks [][]byte
-		for chunk := range slices.Chunk(window[:n], cas.ChunkBytes) {
-			chunks = append(chunks, chunk)
-			digests = append(digests, cas.Digest(chunk))
-		}
-		if err := u.storeChunks(ctx, chunks, digests[len(digests)-len(chunks):]); err != nil {
-			return ref, err
-		}
-		if last {
-			break
-		}
+	ref, digests, err := u.storeWindows(ctx, content)
+	if err != nil {
+		return ref, err
 	}
-	ref.Digest = hex.EncodeToString(hash.Sum(nil))
 	if len(digests) == 0 { // Empty content has no chunks, but is still stored as an object.
 		_, err := u.control.StoreObjects(ctx, &weirv1.StoreObjectsRequest{Contents: [][]byte{{}}})
 		return ref, err
@@ -219,10 +243,57 @@ func (u *uploader) storeStream(ctx context.Context, content io.Reader, wantDiges
 	if len(digests) == 1 || (wantDigest != "" && ref.Digest != wantDigest) {
 		return ref, nil
 	}
-	_, err := u.control.StoreObjects(ctx, &weirv1.StoreObjectsRequest{Joined: []*weirv1.JoinedObject{{
+	_, err = u.control.StoreObjects(ctx, &weirv1.StoreObjectsRequest{Joined: []*weirv1.JoinedObject{{
 		Content: &weirv1.Content{Digest: ref.Digest, Bytes: uint64(ref.Bytes)}, Chunks: digests,
 	}}})
 	return ref, err
+}
+
+// storeWindows uploads the chunks of content, and returns their digests. It reads on while earlier windows are sent.
+func (u *uploader) storeWindows(ctx context.Context, content io.Reader) (ref cas.Ref, digests []string, err error) {
+	hash := sha256.New()
+	sending, ctx := errgroup.WithContext(ctx)
+	for isLast := false; !isLast; {
+		err = u.slots.Acquire(ctx, 1)
+		if err != nil {
+			break
+		}
+		var chunks [][]byte
+		chunks, isLast, err = readWindow(content)
+		if err != nil || len(chunks) == 0 {
+			u.slots.Release(1)
+			break
+		}
+		var window []string
+		for _, chunk := range chunks {
+			hash.Write(chunk)
+			ref.Bytes += int64(len(chunk))
+			window = append(window, cas.Digest(chunk))
+		}
+		digests = append(digests, window...)
+		sending.Go(func() error {
+			defer u.slots.Release(1)
+			return u.storeChunks(ctx, chunks, window)
+		})
+	}
+	ref.Digest = hex.EncodeToString(hash.Sum(nil))
+	return ref, digests, cmp.Or(sending.Wait(), err)
+}
+
+// readWindow reads the chunks of the next window, and reports whether the content has ended.
+func readWindow(content io.Reader) (chunks [][]byte, isLast bool, err error) {
+	for len(chunks) < windowBytes/cas.ChunkBytes && !isLast {
+		chunk := make([]byte, cas.ChunkBytes)
+		n, err := io.ReadFull(content, chunk)
+		if err != nil && !errors.Is(err, io.EOF) && !errors.Is(err, io.ErrUnexpectedEOF) {
+			return nil, false, err
+		}
+		isLast = err != nil
+		if n > 0 {
+			chunks = append(chunks, chunk[:n])
+		}
+	}
+	return chunks, isLast, nil
 }
 
 // storeChunks uploads the chunks that the blob store lacks.
@@ -240,11 +311,8 @@ func (u *uploader) storeChunks(ctx context.Context, chunks [][]byte, digests []s
 		}
 	}
 	for batch := range slices.Chunk(missing, messageBytes/cas.ChunkBytes) {
-		if _, err := u.control.StoreObjects(ctx, &weirv1.StoreObjectsRequest{Contents: batch}); err != nil {
+		if err := u.send(ctx, batch); err != nil {
 			return err
-		}
-		for _, chunk := range batch {
-			u.addProgress(int64(len(chunk)))
 		}
 	}
 	return nil

@@ -4,12 +4,17 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -17,14 +22,17 @@ import (
 	"github.com/weir-ml/weir/dataloader/source"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/blob/cas"
+	"github.com/weir-ml/weir/internal/control"
 	"github.com/weir-ml/weir/internal/test/budget"
 )
 
 // fakeCluster stores uploads in memory. Its nodes can access only the files in present.
 type fakeCluster struct {
 	weirv1.ControlClient
-	objects  cas.Store
-	present  []string
+	objects cas.Store
+	present []string
+
+	mu       sync.Mutex // guards the fields below
 	received int
 	// failAt is the number of the StoreObjects request that fails, counting from 1; 0 means none.
 	failAt int
@@ -55,15 +63,17 @@ func (c *fakeCluster) FindObjects(ctx context.Context, request *weirv1.FindObjec
 }
 
 func (c *fakeCluster) StoreObjects(ctx context.Context, request *weirv1.StoreObjectsRequest, _ ...grpc.CallOption) (*weirv1.StoreObjectsResponse, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	c.failAt--
 	if c.failAt == 0 {
 		return nil, errors.New("the connection broke")
 	}
 	for _, content := range request.GetContents() {
-		c.received += len(content)
 		if _, err := c.objects.Put(ctx, content); err != nil {
 			return nil, err
 		}
+		c.received += len(content)
 	}
 	for _, joined := range request.GetJoined() {
 		hash := cas.Ref{Digest: joined.GetContent().GetDigest(), Bytes: int64(joined.GetContent().GetBytes())}
@@ -118,6 +128,64 @@ func TestStoreResumesAndSkipsFilesOnNodes(t *testing.T) {
 			t.Errorf("%s: stored %v, marked %v, want %v", file.GetPath(), stored, file.GetStored(), want)
 		}
 	}
+}
+
+// distantCluster delays each request that stores objects, and counts those with content that are in flight.
+type distantCluster struct {
+	*fakeCluster
+	inFlight, peak int // guarded by mu
+}
+
+func (c *distantCluster) StoreObjects(ctx context.Context, request *weirv1.StoreObjectsRequest, _ ...grpc.CallOption) (*weirv1.StoreObjectsResponse, error) {
+	count := func(change int) {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.inFlight += change * min(len(request.GetContents()), 1)
+		c.peak = max(c.peak, c.inFlight)
+	}
+	count(1)
+	defer count(-1)
+	time.Sleep(time.Second)
+	return c.fakeCluster.StoreObjects(ctx, request)
+}
+
+func TestFilesAreUploadedTogether(t *testing.T) {
+	dir := t.TempDir()
+	for i := range 6 {
+		writeTestFile(t, filepath.Join(dir, fmt.Sprint(i)), cas.ChunkBytes+i)
+	}
+	_, files, err := Files(t.Context(), dir, "*")
+	if err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		c := &distantCluster{fakeCluster: newFakeCluster(t)}
+		var done, total int64
+		if err := Upload(t.Context(), c, files, func(stored, of int64) { done, total = stored, of }); err != nil {
+			t.Fatal(err)
+		}
+		if c.peak != control.ConcurrentUploads || done != total {
+			t.Errorf("%d requests in flight; the progress ends at %d of %d", c.peak, done, total)
+		}
+		for _, file := range files {
+			if err := c.objects.Verify(t.Context(), file.GetSha256()); err != nil {
+				t.Error(err)
+			}
+		}
+	})
+}
+
+func TestWindowsOfAStreamAreUploadedTogether(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &distantCluster{fakeCluster: newFakeCluster(t)}
+		ref, err := StoreContent(t.Context(), c, io.MultiReader(bytes.NewReader(make([]byte, windowBytes)), strings.NewReader("end")))
+		if err == nil {
+			err = c.objects.Verify(t.Context(), ref.Digest)
+		}
+		if err != nil || ref.Bytes != windowBytes+3 || c.peak != 2 {
+			t.Errorf("stored %d bytes with %d requests in flight: %v", ref.Bytes, c.peak, err)
+		}
+	})
 }
 
 func TestUploadDetectsModifiedFile(t *testing.T) {

@@ -33,9 +33,16 @@ const (
 	minBytesPerSecond = 64 << 10
 )
 
+// ConcurrentUploads is how many StoreObjects requests with content a client sends at once.
+const ConcurrentUploads = 4
+
 // TimeToSend returns the extra time to allow for transmitting a request, based on its size.
 func TimeToSend(request proto.Message) time.Duration {
-	return time.Duration(proto.Size(request)) * time.Second / minBytesPerSecond
+	size := proto.Size(request)
+	if _, isUpload := request.(*weirv1.StoreObjectsRequest); isUpload { // It shares the connection with others.
+		size *= ConcurrentUploads
+	}
+	return time.Duration(size) * time.Second / minBytesPerSecond
 }
 
 var errClosed = errors.New("control: client is closed")

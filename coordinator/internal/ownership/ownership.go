@@ -30,6 +30,7 @@ import (
 	teamscope "github.com/weir-ml/weir/internal/security/scope"
 	"github.com/weir-ml/weir/internal/text/lazyregexp"
 	"github.com/weir-ml/weir/internal/wait"
+	"github.com/weir-ml/weir/internal/wait/readahead"
 	"github.com/weir-ml/weir/state"
 	"github.com/weir-ml/weir/state/access"
 	"github.com/weir-ml/weir/state/rules"
@@ -233,25 +234,25 @@ func (v View) checkMentions(ctx context.Context, text []byte, depth int) error {
 	return nil
 }
 
-// maxConcurrentStores limits the concurrent writes of one request.
-const maxConcurrentStores = 8
+// encoderBytes is about the memory that storing even the smallest content takes.
+const encoderBytes = 1 << 20
 
 // Store writes uploaded content without recording an owner. See StoreOwned.
 func (v View) Store(ctx context.Context, request *weirv1.StoreObjectsRequest) error {
 	objects := cas.New(v.term.Blobs())
-	group, groupCtx := errgroup.WithContext(ctx)
-	group.SetLimit(maxConcurrentStores)
-	for _, content := range request.GetContents() {
+	contents := request.GetContents()
+	for _, content := range contents {
 		if len(content) > cas.ChunkBytes {
 			return status.Errorf(codes.InvalidArgument, "object is too large: got %d bytes, the limit is %d; upload larger objects in chunks",
 				len(content), cas.ChunkBytes)
 		}
-		group.Go(func() error {
-			_, err := objects.Put(groupCtx, content)
-			return err
-		})
 	}
-	if err := group.Wait(); blob.IsNoSpace(err) {
+	size := func(i int) int64 { return encoderBytes + 2*int64(len(contents[i])) }
+	err := readahead.Each(ctx, len(contents), size, func(ctx context.Context, i int) error {
+		_, err := objects.Put(ctx, contents[i])
+		return err
+	})
+	if blob.IsNoSpace(err) {
 		return fmt.Errorf("store uploaded content: %w; free space with 'weir run rm' and 'weir store prune'", err)
 	} else if err != nil {
 		return fmt.Errorf("store uploaded content: %w", err)
@@ -286,28 +287,24 @@ func (v View) StoreOwned(ctx context.Context, request *weirv1.StoreObjectsReques
 	if err != nil {
 		return err
 	}
-	for _, digest := range all {
-		if slices.Contains(missing, digest) {
-			continue
-		}
-		if err := v.keepDefaultOwner(ctx, digest); err != nil {
-			return err
-		}
+	existing := slices.DeleteFunc(all, func(digest string) bool { return slices.Contains(missing, digest) })
+	if err := markEach(ctx, existing, v.keepDefaultOwner); err != nil {
+		return err
 	}
 	if err := v.Store(ctx, request); err != nil {
 		return err
 	}
-	for _, digest := range uploaded {
-		if err := v.recordOwner(ctx, digest, team); err != nil {
-			return err
-		}
+	if err := markEach(ctx, uploaded, func(ctx context.Context, digest string) error { return v.recordOwner(ctx, digest, team) }); err != nil {
+		return err
 	}
-	for _, digest := range joined { // The digest was not verified against the chunks, so ownership follows the chunks.
-		if err := v.recordOwner(ctx, digest, inChunks); err != nil {
-			return err
-		}
-	}
-	return nil
+	// The digest was not verified against the chunks, so ownership follows the chunks.
+	return markEach(ctx, joined, func(ctx context.Context, digest string) error { return v.recordOwner(ctx, digest, inChunks) })
+}
+
+// markEach calls mark concurrently for each distinct digest.
+func markEach(ctx context.Context, digests []string, mark func(ctx context.Context, digest string) error) error {
+	digests = slices.Compact(slices.Sorted(slices.Values(digests)))
+	return readahead.Each(ctx, len(digests), readahead.AtMost(0), func(ctx context.Context, i int) error { return mark(ctx, digests[i]) })
 }
 
 // StoreOfRun returns the blob store for following the references in a run's settings and outputs.
