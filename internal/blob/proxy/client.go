@@ -22,7 +22,10 @@ import (
 
 // Client is the store and the buckets behind a proxy. A call waits for a proxy that is not listening, until its context
 // is done. It is safe for concurrent use.
-type Client struct{ http *http.Client }
+type Client struct {
+	http  *http.Client
+	sizes sizeGuesses
+}
 
 var (
 	_ blob.Store    = (*Client)(nil)
@@ -46,7 +49,7 @@ func Open(storeURL string) (*Client, bool) {
 			}
 		}
 	}
-	return &Client{&http.Client{Transport: &http.Transport{DialContext: dial, MaxIdleConnsPerHost: maxCalls, DisableCompression: true}}}, true
+	return &Client{http: &http.Client{Transport: &http.Transport{DialContext: dial, MaxIdleConnsPerHost: maxCalls, DisableCompression: true}}}, true
 }
 
 // call sends a request, and passes a successful response to read.
@@ -123,8 +126,21 @@ func (c *Client) Create(ctx context.Context, key string, content []byte) (bool, 
 	return result[bool](ctx, c, "create", key, content)
 }
 
-// Get implements blob.Store.
+// Get implements blob.Store. The server reserves memory for the limit of a read, so Get first tries a limit that has sufficed
+// for similar objects.
 func (c *Client) Get(ctx context.Context, key string, limit int64) ([]byte, error) {
+	guess := min(c.sizes.guess(key), limit)
+	content, err := c.get(ctx, key, guess)
+	if guess < limit && errors.Is(err, blob.ErrTooLarge) {
+		content, err = c.get(ctx, key, limit)
+	}
+	if err == nil {
+		c.sizes.observe(key, int64(len(content)))
+	}
+	return content, err
+}
+
+func (c *Client) get(ctx context.Context, key string, limit int64) ([]byte, error) {
 	var content []byte
 	err := c.call(ctx, "get", url.Values{"key": {key}, "bytes": {strconv.FormatInt(limit, 10)}}, nil, func(response *http.Response) error {
 		content = blob.GetBuffer(max(response.ContentLength, 0))

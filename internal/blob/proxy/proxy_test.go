@@ -14,6 +14,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -22,6 +24,7 @@ import (
 	"github.com/weir-ml/weir/internal/blob/blobtest"
 	"github.com/weir-ml/weir/internal/blob/bucket"
 	"github.com/weir-ml/weir/internal/blob/proxy"
+	"github.com/weir-ml/weir/internal/wait"
 )
 
 // newClient returns a client, and a function that starts its server.
@@ -77,6 +80,56 @@ func TestLargeObjectsPassThrough(t *testing.T) {
 	}
 	if got, err := client.Get(t.Context(), "large", 1<<30); err != nil || !bytes.Equal(got, content) {
 		t.Errorf("read %d of %d bytes: %v", len(got), len(content), err)
+	}
+}
+
+// gatheringStore holds the reads of "blocks/held" until enough of them are in flight.
+type gatheringStore struct {
+	blob.Store
+	awaited  atomic.Int64
+	gathered chan struct{}
+}
+
+func (s *gatheringStore) Get(ctx context.Context, key string, limit int64) ([]byte, error) {
+	if key == "blocks/held" {
+		if s.awaited.Add(-1) == 0 {
+			close(s.gathered)
+		}
+		wait.Until(ctx, s.gathered, time.Time{})
+	}
+	return s.Store.Get(ctx, key, limit)
+}
+
+func TestSmallObjectsAreReadTogetherWhateverTheLimit(t *testing.T) {
+	const reads, limit = 32, 1 << 30
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	store := &gatheringStore{Store: openDirectory(t), gathered: make(chan struct{})}
+	store.awaited.Store(reads)
+	client, serve := newClient(t)
+	serve(store, nil)
+	large := make([]byte, 3<<20)
+	if err := errors.Join(store.Put(ctx, "blocks/first", nil), store.Put(ctx, "blocks/held", nil), store.Put(ctx, "blocks/large", large)); err != nil {
+		t.Fatal(err)
+	}
+	for range reads {
+		if _, err := client.Get(ctx, "blocks/first", limit); err != nil {
+			t.Fatal(err)
+		}
+	}
+	var group sync.WaitGroup
+	for range reads {
+		group.Go(func() { _, _ = client.Get(ctx, "blocks/held", limit) })
+	}
+	group.Wait()
+	if ctx.Err() != nil {
+		t.Fatalf("%d reads were never in flight together", reads)
+	}
+	if got, err := client.Get(ctx, "blocks/large", limit); err != nil || len(got) != len(large) {
+		t.Errorf("read %d bytes of an unusually large object: %v", len(got), err)
+	}
+	if _, err := client.Get(ctx, "blocks/large", 2<<20); !errors.Is(err, blob.ErrTooLarge) {
+		t.Errorf("a read beyond its limit: %v", err)
 	}
 }
 

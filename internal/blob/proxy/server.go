@@ -23,7 +23,8 @@ const (
 	// maxHeldBytes bounds the content of concurrent calls, and thus the server's memory. Further calls wait.
 	maxHeldBytes = 8 * blockBytes
 	// maxCalls bounds the concurrent calls that carry content, however small.
-	maxCalls = 64
+	maxCalls     = 64
+	minHeldBytes = maxHeldBytes / maxCalls
 	// maxBatchBytes bounds the keys of a batch, one per line.
 	maxBatchBytes = 2 << 20
 	// maxOpenObjects bounds the bucket objects that the server keeps open. When it is reached, all are forgotten.
@@ -66,7 +67,7 @@ func heldBytes(r *http.Request) int64 {
 	case r.ContentLength == 0 && err != nil:
 		return 0
 	}
-	return min(max(size, r.ContentLength, maxHeldBytes/maxCalls), blockBytes)
+	return min(max(size, r.ContentLength, minHeldBytes), blockBytes)
 }
 
 func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
