@@ -40,7 +40,8 @@ const (
 // Bundle format versions. Versions 2 and 4 exist so that old readers, which ignore the edition, programs, the base,
 // Processing or the lock, reject bundles that they would misinterpret. Version 7 does the same for trees and for a
 // Decision, version 11 for the stages of a module, version 12 for columns of KindJSON and for stages with ties or a base,
-// version 15 for several embedding tables, and version 16 for row files that are stored as a difference.
+// version 15 for several embedding tables, version 16 for row files that are stored as a difference, and version 17 for a
+// difference with further layers.
 // Versions 3, 5, 6, 9, 10, 13 and 14 belong to imported models.
 // Versions up to 16 are released and final: any change that their readers would misinterpret
 // needs a later version.
@@ -54,10 +55,14 @@ const (
 	formatNested   = 12
 	formatTables   = 15
 	formatChanges  = 16
+	formatLayers   = 17
 )
 
 // format returns the lowest format version that is safe for this bundle.
 func (b *Bundle) format() int {
+	if slices.ContainsFunc(b.AllRowFiles(), func(t *rowfile.Table) bool { return t.Difference != nil && len(t.Difference.Layers) > 0 }) {
+		return formatLayers
+	}
 	if slices.ContainsFunc(b.AllRowFiles(), func(t *rowfile.Table) bool { return t.Difference != nil }) {
 		return formatChanges
 	}
@@ -234,9 +239,9 @@ func UnmarshalDescription(description []byte) (*Bundle, *Model, error) {
 	if err := json.Unmarshal(description, b); err != nil {
 		return nil, nil, fmt.Errorf("model: %s: %w", DescriptionFile, err)
 	}
-	formats := []int{formatFirst, formatEditions, formatBase, formatTrees, formatRanking, formatStages, formatNested, formatTables, formatChanges}
+	formats := []int{formatFirst, formatEditions, formatBase, formatTrees, formatRanking, formatStages, formatNested, formatTables, formatChanges, formatLayers}
 	if !slices.Contains(formats, b.Format) {
-		return nil, nil, fmt.Errorf("model: %s has format version %d, but this release supports versions up to %d", DescriptionFile, b.Format, formatChanges)
+		return nil, nil, fmt.Errorf("model: %s has format version %d, but this release supports versions up to %d", DescriptionFile, b.Format, formatLayers)
 	}
 	if slices.Contains(b.FurtherRowFiles, nil) {
 		return nil, nil, fmt.Errorf("model: %s: further_row_files has an empty entry", DescriptionFile)

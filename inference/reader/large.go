@@ -2,7 +2,6 @@ package reader
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"runtime"
 	"sync"
@@ -35,7 +34,7 @@ func HasLargeTables(manifest *checkpoint.Manifest, b *model.Bundle, m *model.Mod
 }
 
 // ReadLarge is Read for a checkpoint with large tables. It reads no rows, but makes each of the bundle's row readers a
-// *rowdisk.Copy. The model digest is verified whenever a Copy streams its table, and therefore before it returns any row.
+// *rowdisk.Copy. The model digest is verified whenever a lookup streams a table, and therefore before it returns any row.
 func ReadLarge(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, b *model.Bundle, m *model.Model) error {
 	if n := manifest.NumParameters(); n != m.NumParameters() {
 		return fmt.Errorf("checkpoint %s has %d parameters, but the model has %d: %w", manifest.Key(), n, m.NumParameters(), checkpoint.ErrDamaged)
@@ -58,6 +57,9 @@ func ReadLarge(ctx context.Context, store blob.Store, manifest *checkpoint.Manif
 		readers = append(readers, &rowdisk.Copy{
 			Rows: NumRows(manifest, i), Dimension: table.Dimension,
 			Source: func(ctx context.Context) rowdisk.Source { return tables.source(ctx, i) },
+			Unverified: func(ctx context.Context) rowdisk.Source {
+				return tableRows(ctx, store, manifest, i, table.Dimension, nil)
+			},
 		})
 	}
 	b.SetRowReaders(readers)
@@ -95,30 +97,24 @@ func (t *streamedTables) stream(ctx context.Context, table int, visit func(*spar
 	dimension := t.model.Tables()[table].Dimension
 	shares := make([]sparse.Digest, runtime.GOMAXPROCS(0)) // by thread
 	var hashing sync.WaitGroup
-	for partition := range t.manifest.Parts {
-		for rows, err := range t.manifest.Rows(ctx, t.store, table, partition) {
-			if err != nil {
-				return nil, err
-			}
-			if rows.Width < dimension {
-				return nil, fmt.Errorf("checkpoint %s: embedding dimension mismatch: expected %d, got %d: %w",
-					t.manifest.Key(), dimension, rows.Width, checkpoint.ErrDamaged)
-			}
-			for thread := range shares {
-				hashing.Go(func() {
-					var h sparse.Hasher
-					var d sparse.Digest // The shares are in one cache line.
-					for i := len(rows.Keys) * thread / len(shares); i < len(rows.Keys)*(thread+1)/len(shares); i++ {
-						h.Add(&d, rows.Keys[i], rows.Row(i)[:dimension])
-					}
-					shares[thread].Join(d)
-				})
-			}
-			wantsMore := visit(rows)
-			hashing.Wait()
-			if !wantsMore {
-				return nil, nil
-			}
+	for rows, err := range tableRows(ctx, t.store, t.manifest, table, dimension, nil) {
+		if err != nil {
+			return nil, err
+		}
+		for thread := range shares {
+			hashing.Go(func() {
+				var h sparse.Hasher
+				var d sparse.Digest // The shares are in one cache line.
+				for i := len(rows.Keys) * thread / len(shares); i < len(rows.Keys)*(thread+1)/len(shares); i++ {
+					h.Add(&d, rows.Keys[i], rows.Row(i)[:dimension])
+				}
+				shares[thread].Join(d)
+			})
+		}
+		wantsMore := visit(rows)
+		hashing.Wait()
+		if !wantsMore {
+			return nil, nil
 		}
 	}
 	digest := new(sparse.Digest)
@@ -162,9 +158,14 @@ func StreamRowFiles(ctx context.Context, store blob.Store, dir string, t *rowfil
 	return func(yield func(*sparse.Rows, error) bool) {
 		var piece sparse.Rows
 		files, size := len(t.Files), max(checkpoint.ChunkRows(t.Dimension), 1)
+		stack := NewStackReader(store, t.Stack(dir), files)
 		for i := partition * files / partitions; i < files && i*partitions < (partition+1)*files; i++ {
-			f, _, err := t.Read(Getter(ctx, store), dir, i)
-			if errors.Is(err, rowfile.ErrDamaged) || blob.IsLost(err) || errors.Is(err, blob.ErrTooLarge) {
+			var f *rowfile.File
+			pieces, err := stack.Read(ctx, i)
+			if err == nil {
+				f, err = t.Rebuild(i, pieces)
+			}
+			if IsLostRowFile(err) {
 				err = damagedError{fmt.Errorf("read %s: %w", dir, err)}
 			}
 			if err != nil {
@@ -178,11 +179,6 @@ func StreamRowFiles(ctx context.Context, store blob.Store, dir string, t *rowfil
 			}
 		}
 	}
-}
-
-// Getter returns a function that reads row files from a store, until ctx is done.
-func Getter(ctx context.Context, store blob.Store) rowfile.Getter {
-	return func(key string, bytes int64) ([]byte, error) { return store.Get(ctx, key, bytes) }
 }
 
 // damagedError makes an error match checkpoint.ErrDamaged, which callers do not retry, without changing its message.

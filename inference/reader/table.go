@@ -2,7 +2,6 @@ package reader
 
 import (
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/weir-ml/weir/checkpoint"
@@ -80,9 +79,8 @@ func readTable(ctx context.Context, store blob.Store, manifest *checkpoint.Manif
 		if parts[i], err = manifest.Table(ctx, store, index, i); err != nil {
 			return nil, err
 		}
-		if parts[i].Rows > 0 && parts[i].Width < d {
-			return nil, fmt.Errorf("checkpoint %s: embedding dimension mismatch: expected %d, got %d: %w",
-				manifest.Key(), d, parts[i].Width, checkpoint.ErrDamaged)
+		if err := checkWidth(manifest, parts[i], d); err != nil {
+			return nil, err
 		}
 		total += parts[i].Rows
 	}

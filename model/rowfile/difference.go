@@ -5,7 +5,6 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"path"
 	"regexp"
 	"slices"
@@ -17,11 +16,20 @@ type Difference struct {
 	// stored whole, and may divide the keys differently.
 	Base      string  `json:"base"`
 	BaseFiles []Entry `json:"base_files"`
-	// Changes is parallel to Table.Files.
+	// Layers are the changes of earlier versions that apply to the base before Changes, oldest first.
+	Layers []Layer `json:"layers,omitempty"`
+	// Changes is the version's own layer. It is parallel to Table.Files.
 	Changes []Stored `json:"changes"`
 }
 
-// Stored describes a file of changes.
+// Layer lists the changes that an earlier version has stored. They divide the keys as the files of that version do.
+type Layer struct {
+	// Dir names the directory of that version, which is a sibling of the bundle's directory.
+	Dir     string   `json:"dir"`
+	Changes []Stored `json:"changes"`
+}
+
+// Stored describes the content of a stored file.
 type Stored struct {
 	Bytes  int64  `json:"bytes"`
 	SHA256 string `json:"sha256"`
@@ -33,7 +41,7 @@ func StoredOf(content []byte) Stored {
 	return Stored{int64(len(content)), hex.EncodeToString(sum[:])}
 }
 
-// Name returns the name of the file in the directory of its bundle. It follows from the content, because two exports of one
+// Name returns the name of a file of changes in the directory of its bundle. It follows from the content, because two exports of one
 // model may choose different bases.
 func (s Stored) Name() string { return "changes-" + s.SHA256 }
 
@@ -48,38 +56,26 @@ func (t *Table) checkDifference() error {
 		return nil
 	}
 	isInvalid := func(s Stored) bool { return s.Bytes > MaxFileBytes || !hexHash.MatchString(s.SHA256) }
-	if !baseName.MatchString(d.Base) || len(d.Changes) != len(t.Files) || slices.ContainsFunc(d.Changes, isInvalid) {
+	isInvalidLayer := func(l Layer) bool {
+		return !baseName.MatchString(l.Dir) || len(l.Changes) == 0 || slices.ContainsFunc(l.Changes, isInvalid)
+	}
+	if !baseName.MatchString(d.Base) || len(d.Changes) != len(t.Files) || slices.ContainsFunc(d.Changes, isInvalid) ||
+		len(d.Layers) >= MaxLayers || slices.ContainsFunc(d.Layers, isInvalidLayer) {
 		return errors.New("the difference of the row files has an invalid base, size or digest")
 	}
-	base, _ := t.Base("")
-	_, err := base.Digest()
+	_, err := t.Stack("")[0].whole.Digest()
 	return err
-}
-
-// Base returns the whole files on which a table of the bundle in dir is based, and their directory. Without a Difference,
-// those are its own.
-func (t *Table) Base(dir string) (base *Table, baseDir string) {
-	if t.Difference == nil {
-		return t, dir
-	}
-	return &Table{Index: t.Index, Dimension: t.Dimension, Files: t.Difference.BaseFiles}, path.Join(path.Dir(dir), t.Difference.Base)
 }
 
 // Keys returns the blob keys of everything that a table of the bundle in dir is stored as.
 func (t *Table) Keys(dir string) (keys []string) {
-	base, baseDir := t.Base(dir)
-	for i := range base.Files {
-		keys = append(keys, path.Join(baseDir, base.Name(i)))
-	}
-	if t.Difference != nil {
-		for _, changes := range t.Difference.Changes {
-			keys = append(keys, path.Join(dir, changes.Name()))
-		}
+	for _, piece := range t.Stack(dir).Pieces(Part{Count: 1}) {
+		keys = append(keys, piece.Key)
 	}
 	return keys
 }
 
-// BaseDirs returns the directories of the bases that the description of the bundle in dir names. It ignores invalid ones.
+// BaseDirs returns the directories of the bases and layers that the description of the bundle in dir names. It ignores invalid ones.
 func BaseDirs(dir string, description []byte) (dirs []string) {
 	var b struct {
 		First   Table   `json:"row_files"`
@@ -87,9 +83,13 @@ func BaseDirs(dir string, description []byte) (dirs []string) {
 	}
 	_ = json.Unmarshal(description, &b) // Other content names no base.
 	for _, t := range append(b.Further, b.First) {
-		if t.Difference != nil && baseName.MatchString(t.Difference.Base) {
-			_, baseDir := t.Base(dir)
-			dirs = append(dirs, baseDir)
+		if t.Difference == nil {
+			continue
+		}
+		for _, l := range append([]Layer{{Dir: t.Difference.Base}}, t.Difference.Layers...) {
+			if baseName.MatchString(l.Dir) {
+				dirs = append(dirs, path.Join(path.Dir(dir), l.Dir))
+			}
 		}
 	}
 	return dirs
@@ -98,45 +98,38 @@ func BaseDirs(dir string, description []byte) (dirs []string) {
 // Getter returns a stored file, given its blob key and its size.
 type Getter func(key string, bytes int64) ([]byte, error)
 
-// Read returns file i of the bundle in dir and its content, which it verifies. It rebuilds a file from its changes.
-func (t *Table) Read(get Getter, dir string, i int) (f *File, content []byte, err error) {
-	if t.Difference == nil {
-		content, err = get(path.Join(dir, t.Name(i)), t.Files[i].Bytes)
-	} else {
-		content, err = t.rebuild(get, dir, i)
+// Read returns the content of file i of the bundle in dir, which it verifies. It rebuilds a file from its layers.
+func (t *Table) Read(get Getter, dir string, i int) ([]byte, error) {
+	var files []*Changes
+	for _, piece := range t.Stack(dir).Pieces(Part{i, len(t.Files)}) {
+		content, err := get(piece.Key, piece.Bytes)
+		if err != nil {
+			return nil, err
+		}
+		c, err := piece.Open(content)
+		if err != nil {
+			return nil, err
+		}
+		if t.Difference == nil {
+			return content, nil
+		}
+		files = append(files, c)
 	}
+	content, err := Merge(files, Part{i, len(t.Files)})
 	if err == nil {
-		f, err = t.Open(i, content)
+		_, err = t.Open(i, content)
 	}
-	return f, content, err
+	return content, err
 }
 
-func (t *Table) rebuild(get Getter, dir string, i int) ([]byte, error) {
-	stored := t.Difference.Changes[i]
-	content, err := get(path.Join(dir, stored.Name()), stored.Bytes)
+// Rebuild returns file i, given the opened pieces of its keys. It verifies the result.
+func (t *Table) Rebuild(i int, files []*Changes) (*File, error) {
+	if t.Difference == nil {
+		return files[0].rows, nil
+	}
+	content, err := Merge(files, Part{i, len(t.Files)})
 	if err != nil {
 		return nil, err
 	}
-	changes, err := t.OpenChanges(i, content)
-	if err != nil {
-		return nil, err
-	}
-	base, baseDir := t.Base(dir)
-	return changes.apply(base.Range(get, baseDir, i, len(t.Files)))
-}
-
-// OpenChanges verifies that content is the changes of file i, and returns them. They refer to content.
-func (t *Table) OpenChanges(i int, content []byte) (*Changes, error) {
-	stored := t.Difference.Changes[i]
-	if err := checkHash(stored.Name(), content, stored.SHA256); err != nil {
-		return nil, err
-	}
-	c, err := parseChanges(content)
-	if err == nil && c.rows.dimension != t.Dimension {
-		err = fmt.Errorf("expected rows of %d values, got %d", t.Dimension, c.rows.dimension)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w: %w", stored.Name(), ErrDamaged, err)
-	}
-	return c, nil
+	return t.Open(i, content)
 }

@@ -2,11 +2,14 @@ package rowfile
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
+	"fmt"
 	"maps"
 	"math"
 	"math/rand/v2"
 	"os"
+	"path"
 	"slices"
 	"testing"
 
@@ -38,17 +41,53 @@ func (s files) write(dir string, rows map[uint64][2]float32, n int) *Table {
 	return t
 }
 
-// A table that is stored as a difference has the files and the rows of one that is stored whole.
-func TestDifferenceEqualsTheWholeTable(t *testing.T) {
-	for seed := range uint64(200) {
-		r, store, rows := rand.New(rand.NewPCG(seed, 1)), make(files), make(map[uint64][2]float32)
-		keys := []uint64{0, math.MaxUint64}
-		for range r.IntN(60) {
-			keys = append(keys, r.Uint64())
+// open returns the opened pieces of a part.
+func (s files) open(stack Stack, part Part) (opened []*Changes) {
+	for _, piece := range stack.Pieces(part) {
+		opened = append(opened, must(piece.Open(s[piece.Key])))
+	}
+	return opened
+}
+
+// export stores rows as n files on a stack, as the operator does. It returns the table and the bytes that it has stored. The
+// whole files are in the directory "whole".
+func (s files) export(dir string, rows map[uint64][2]float32, n int, stack Stack, maxLayers int) (*Table, int64) {
+	t := s.write("whole", rows, n)
+	layer := func(levels int) (changes []Stored) {
+		for i := range n {
+			content := must(Diff(must(Parse(s["whole/"+t.Name(i)])), Lowest(s.open(stack, Part{i, n}), levels), Part{i, n}))
+			changes = append(changes, StoredOf(content))
+			s[dir+"/"+changes[i].Name()] = content
 		}
-		change := func() {
+		return changes
+	}
+	levels := 0
+	if len(stack) > 0 && stack.Suits(2, n) {
+		levels = stack.LevelsToKeep(maxLayers, t.Bytes(), func(levels int) int64 { return Stack{{files: layer(levels)}}.Bytes() })
+	}
+	if levels == 0 {
+		return s.write(dir, rows, n), t.Bytes()
+	}
+	t.Difference = stack[:levels].Difference(layer(levels))
+	return t, t.Stack(dir)[levels:].Bytes()
+}
+
+// Over any chain of days, a table that is stored in layers has the files of one that is stored whole, within the limits of a
+// stack. A lost or damaged file of any level is an error.
+func TestLayersEqualTheWholeTable(t *testing.T) {
+	depths := make(map[int]bool)
+	for seed := range uint64(30) {
+		r, store, rows := rand.New(rand.NewPCG(seed, 1)), make(files), make(map[uint64][2]float32)
+		keys, maxLayers, n := []uint64{0, math.MaxUint64}, []int{1, 3, MaxLayers}[seed%3], 1
+		var stack Stack
+		for day := range 24 {
+			rarity := 4 << (r.IntN(4) + int(seed%2)*4)
+			for range r.IntN(2+len(keys)/rarity) + max(1-day, 0)*int(seed%5)*400 {
+				keys = append(keys, r.Uint64())
+				rows[keys[len(keys)-1]] = [2]float32{}
+			}
 			for _, key := range keys {
-				switch r.IntN(8) {
+				switch r.IntN(4 * rarity) {
 				case 0:
 					delete(rows, key)
 				case 1, 2: // Some files fit in 16 bits, and negative zero is a change.
@@ -57,46 +96,85 @@ func TestDifferenceEqualsTheWholeTable(t *testing.T) {
 					rows[key] = [2]float32{float32(seed%2) * r.Float32()}
 				}
 			}
-		}
-		change()
-		change()
-		base := store.write("m/base", rows, 1+r.IntN(5))
-		change()
-		whole := store.write("m/whole", rows, 1+r.IntN(5))
-
-		next := &Table{Dimension: 2, Files: whole.Files, Difference: &Difference{Base: "base", BaseFiles: base.Files}}
-		var layers Layers
-		var set Set
-		for i := range whole.Files {
-			set = append(set, must(whole.Open(i, store["m/whole/"+whole.Name(i)])))
-			changes := must(Diff(set[i], base.Range(store.get, "m/base", i, len(whole.Files))))
-			next.Difference.Changes = append(next.Difference.Changes, StoredOf(changes))
-			store["m/next/"+StoredOf(changes).Name()] = changes
-			layers.Changes = append(layers.Changes, must(next.OpenChanges(i, changes)))
-			if _, content, err := next.Read(store.get, "m/next", i); err != nil || !bytes.Equal(content, store["m/whole/"+whole.Name(i)]) {
-				t.Fatalf("seed %d: file %d is not rebuilt: %v", seed, i, err)
+			dir := fmt.Sprint("m/", day)
+			n = min(max(n+r.IntN(4)-1, 1), 2+int(seed%4))
+			table, _ := store.export(dir, rows, n, stack, maxLayers)
+			stack = table.Stack(dir)
+			depths[len(stack)] = true
+			if _, err := table.Digest(); err != nil || len(stack) > 1+maxLayers || 2*stack.Bytes() > 3*table.Bytes() {
+				t.Fatalf("seed %d, day %d: %d levels with %d bytes hold a table of %d; error %v", seed, day, len(stack), stack.Bytes(), table.Bytes(), err)
 			}
+			for i := range n {
+				if content, err := table.Read(store.get, dir, i); err != nil || !bytes.Equal(content, store["whole/"+table.Name(i)]) {
+					t.Fatalf("seed %d, day %d: file %d is not rebuilt: %v", seed, day, i, err)
+				}
+			}
+			checkLoss(t, r, store, table, dir)
 		}
-		for i := range base.Files {
-			layers.Base = append(layers.Base, must(base.Open(i, store["m/base/"+base.Name(i)])))
-		}
-		got, want := make([]float32, 2*len(keys)), make([]float32, 2*len(keys))
-		var unknown, wantUnknown []int
-		err := errors.Join(layers.ReadRows(t.Context(), got, keys, func(i int) { unknown = append(unknown, i) }),
-			set.ReadRows(t.Context(), want, keys, func(i int) { wantUnknown = append(wantUnknown, i) }))
-		if err != nil || !slices.Equal(got, want) || !slices.Equal(unknown, wantUnknown) {
-			t.Fatalf("seed %d: the lookups differ: %v", seed, err)
-		}
+	}
+	if !depths[1] || !depths[1+MaxLayers] {
+		t.Errorf("the stacks had only the depths %v", depths)
+	}
+}
 
-		stored := next.Keys("m/next")
-		damaged := store[stored[r.IntN(len(stored))]]
-		damaged[r.IntN(len(damaged))] ^= 1
-		for i := range next.Files {
-			_, _, readErr := next.Read(store.get, "m/next", i)
+// checkLoss checks that the description of a table names the directory of a file that it needs, and that reading fails without it.
+func checkLoss(t *testing.T, r *rand.Rand, store files, table *Table, dir string) {
+	t.Helper()
+	keys := table.Keys(dir)
+	key := keys[r.IntN(len(keys))]
+	if dirs := BaseDirs(dir, must(json.Marshal(map[string]any{"row_files": table}))); !slices.Contains(append(dirs, dir), path.Dir(key)) {
+		t.Fatalf("%s needs %s, but keeps only %v", dir, key, dirs)
+	}
+	original := store[key]
+	damaged := slices.Clone(original)
+	damaged[r.IntN(len(damaged))] ^= 1
+	for want, content := range map[error][]byte{ErrDamaged: damaged, os.ErrNotExist: nil} {
+		store[key] = content
+		var err error
+		for i := range table.Files {
+			_, readErr := table.Read(store.get, dir, i)
 			err = errors.Join(err, readErr)
 		}
-		if !errors.Is(err, ErrDamaged) {
-			t.Fatalf("seed %d: after a flipped bit, got %v", seed, err)
+		if !errors.Is(err, want) {
+			t.Fatalf("%s without %s: got %v, want %v", dir, key, err, want)
+		}
+	}
+	store[key] = original
+}
+
+func TestDaysStoreLittleMoreThanTheirChanges(t *testing.T) {
+	for _, c := range []struct {
+		days           int
+		added, updated float64
+		want           float64 // the most bytes per byte of changed rows
+	}{{10, 0.15, 0.05, 1.05}, {20, 0.15, 0.05, 1.5}, {60, 0.01, 0.01, 3}} {
+		r, store, rows := rand.New(rand.NewPCG(1, 2)), make(files), make(map[uint64][2]float32)
+		var keys []uint64
+		var stack Stack
+		var stored, changed int64
+		for day := range c.days + 1 {
+			numAdded, numUpdated := int(c.added*float64(len(keys))), int(c.updated*float64(len(keys)))
+			if day == 0 {
+				numAdded = 6000
+			}
+			r.Shuffle(len(keys), func(i, j int) { keys[i], keys[j] = keys[j], keys[i] })
+			for range numAdded {
+				keys = append(keys, r.Uint64())
+			}
+			for _, key := range slices.Concat(keys[:numUpdated], keys[len(keys)-numAdded:]) {
+				rows[key] = [2]float32{r.Float32(), r.Float32()}
+			}
+			dir := fmt.Sprint("m/", day)
+			table, bytes := store.export(dir, rows, len(rows)/10_000+1, stack, MaxLayers)
+			stack = table.Stack(dir)
+			if day > 0 {
+				stored, changed = stored+bytes, changed+TableBytes(int64(numAdded+numUpdated), 2)
+			}
+		}
+		ratio := float64(stored) / float64(changed)
+		t.Logf("%+v: stored %.2f times the changed rows", c, ratio)
+		if ratio > c.want {
+			t.Fail()
 		}
 	}
 }
@@ -111,6 +189,11 @@ func TestABaseIsASibling(t *testing.T) {
 		table.Difference = &Difference{Base: base, BaseFiles: table.Files, Changes: []Stored{StoredOf(nil)}}
 		if _, err := table.Digest(); (err == nil) != (want != nil) {
 			t.Errorf("base %q: got error %v", base, err)
+		}
+		table.Difference.Base, table.Difference.Layers = "2c", []Layer{{base, table.Difference.Changes}}
+		dirs := BaseDirs("models/m/1b", must(json.Marshal(map[string]any{"row_files": table})))
+		if _, err := table.Digest(); (err == nil) != (want != nil) || !slices.Equal(dirs[1:], want) {
+			t.Errorf("layer %q: got %v, error %v", base, dirs, err)
 		}
 	}
 }

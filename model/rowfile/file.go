@@ -145,6 +145,15 @@ func (f *File) Row(dst []float32, i int) {
 	}
 }
 
+// at returns row i, which the caller must not modify. It uses buffer, which has the size of a row, only if it must decode it.
+func (f *File) at(buffer []float32, i int) []float32 {
+	if f.decode == nil {
+		return f.values[i*f.dimension : (i+1)*f.dimension]
+	}
+	f.Row(buffer, i)
+	return buffer
+}
+
 // Find returns the index of a key's row, or -1.
 func (f *File) Find(key uint64) int { return findKey(f.keys, key) }
 

@@ -15,16 +15,9 @@ func (p Part) Overlap(n int) (first, end int) {
 
 // FileBytes returns the size of the row files that hold the part.
 func (p Part) FileBytes(t *Table) (bytes int64) {
-	base, _ := t.Base("")
-	first, end := p.Overlap(len(base.Files))
-	for _, e := range base.Files[first:end] {
+	first, end := p.Overlap(len(t.Files))
+	for _, e := range t.Files[first:end] {
 		bytes += e.Bytes
-	}
-	if d := t.Difference; d != nil {
-		first, end := p.Overlap(len(d.Changes))
-		for _, changes := range d.Changes[first:end] {
-			bytes += changes.Bytes
-		}
 	}
 	return bytes
 }

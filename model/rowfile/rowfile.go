@@ -10,7 +10,8 @@
 // the precision of its training, and its files depend only on its content. A [File] is searched in place, so a mapped
 // file needs no memory on the heap.
 //
-// In the blob store, a version may have only the [Changes] of each file from the files of an earlier version, its base.
+// In the blob store, a version may have only the [Changes] of each file from an earlier version. They are its layer of a
+// [Stack], whose lowest level is the whole files of a base. Readers rebuild the version's own files from those, with [Merge].
 // A file of changes has the number of removed keys and those keys in ascending order, as little-endian uint64, followed by
 // a row file with the new and the changed rows.
 package rowfile
@@ -148,8 +149,7 @@ func Describe(content []byte) (Entry, error) {
 	var h sparse.Hasher
 	row := make([]float32, f.dimension)
 	for i, key := range f.keys {
-		f.Row(row, i)
-		h.Add(&d, key, row)
+		h.Add(&d, key, f.at(row, i))
 	}
 	sum := sha256.Sum256(content)
 	return Entry{Rows: int64(d.Rows), Bytes: int64(len(content)), Digest: hex.EncodeToString(d.Append(nil)), SHA256: hex.EncodeToString(sum[:])}, nil

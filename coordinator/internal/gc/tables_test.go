@@ -127,12 +127,14 @@ func TestUnsharedChunksAreDeletedWithTheirCheckpoint(t *testing.T) {
 func TestABaseLivesAsLongAsItsDifferences(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(t, "mem://")
-		for version, base := range map[string]string{"a": "", "m": "a", "n": "z", "z": "", "removed": "y", "y": ""} {
+		for version, base := range map[string]string{"a": "", "n": "z", "z": "", "removed": "y", "y": ""} {
 			c.write("models/m/"+version+"/model.json", `{"row_files": {"difference": {"base": "`+base+`"}}}`)
 		}
+		c.write("models/m/layer/model.json", `{"row_files": {"difference": {"base": "a"}}}`)
+		c.write("models/m/m/model.json", `{"row_files": {"difference": {"base": "a", "layers": [{"dir": "layer"}]}}}`)
 		c.state.Models = []*weirv1.ModelVersion{{Model: "m", Prefix: "models/m/m"}, {Model: "m", Prefix: "models/m/n"}}
 		time.Sleep(testRetention + time.Minute)
-		for _, want := range [][]string{{"a", "m", "n", "z"}, {"n", "z"}} {
+		for _, want := range [][]string{{"a", "layer", "m", "n", "z"}, {"n", "z"}} {
 			c.run(Prune)
 			var got []string
 			objects, err := c.store.List(t.Context(), "models/")

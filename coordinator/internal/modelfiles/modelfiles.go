@@ -38,8 +38,7 @@ func (f Files) Read(ctx context.Context, store blob.Store, name string) ([]byte,
 	for _, t := range f.bundle.AllRowFiles() {
 		for i := range t.Files {
 			if t.Name(i) == name {
-				_, content, err := t.Read(get, f.prefix, i)
-				return content, err
+				return t.Read(get, f.prefix, i)
 			}
 		}
 		tables = append(tables, &rowfile.Table{Index: t.Index, Dimension: t.Dimension, Files: t.Files})

@@ -20,6 +20,8 @@ type Copy struct {
 	Source    func(context.Context) Source
 	Rows      int64
 	Dimension int
+	// Unverified is Source without its check of the rows' digest, for a caller of Sort that hashes them anyway. It may be nil.
+	Unverified func(context.Context) Source
 	// Dir is the directory of scratch files. It defaults to os.TempDir.
 	Dir string
 
@@ -97,42 +99,71 @@ func (c *Copy) mappingFor(ctx context.Context, keys []uint64) (*mapping, error) 
 	return c.mapped, nil
 }
 
-// Sort divides the table into rowfile.NumFiles files, and passes each to emit. The calls are concurrent and unordered,
-// and the content is valid until emit returns. Sort keeps the rows that a first lookup would keep, so that lookups do
-// not stream the table again.
-func (c *Copy) Sort(ctx context.Context, emit func(i int, content []byte) error) error {
+// Sort divides the table into rowfile.NumFiles files, and passes each to emit, which may use emitBytes of memory. The calls
+// are concurrent and unordered, but may wait for that of file 0. Sort keeps the rows that a first lookup would keep, so that
+// lookups do not stream the table again. The caller must verify the files before it looks up a row.
+func (c *Copy) Sort(ctx context.Context, emitBytes int64, emit Emit) error {
+	source := c.Unverified
+	if source == nil {
+		source = c.Source
+	}
+	return c.SortChanged(ctx, source(ctx), emitBytes, func(ctx context.Context, i int, content []byte) ([]byte, error) {
+		return content, emit(ctx, i, content)
+	})
+}
+
+// SortChanged is Sort for a caller that has the other rows of each file. It sorts only the changed rows, and complete returns
+// the whole file. If those files turn out to be wrong, the caller must call Forget.
+func (c *Copy) SortChanged(
+	ctx context.Context, changed Source, emitBytes int64, complete func(ctx context.Context, i int, content []byte) ([]byte, error),
+) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	s := c.sorter(emit)
+	sort := func(emit Emit) error {
+		s := c.sorter(emit)
+		// With two files per CPU, one is sorted while the other waits for the store.
+		s.threads = min(fitting(threadBytes+emitBytes), 2*runtime.GOMAXPROCS(0))
+		return s.sort(ctx, changed, 0, s.files)
+	}
 	if c.mapped != nil {
-		return s.sort(ctx, c.Source(ctx), 0, s.files)
+		return sort(func(ctx context.Context, i int, content []byte) error {
+			_, err := complete(ctx, i, content)
+			return err
+		})
 	}
 	var err error
 	c.mapped, err = c.mapFiles(func(keep func(int, []byte) error) error {
-		s.emit = func(i int, content []byte) error {
-			if err := emit(i, content); err != nil {
+		return sort(func(ctx context.Context, i int, content []byte) error {
+			whole, err := complete(ctx, i, content)
+			if err != nil {
 				return err
 			}
-			kept, err := c.expected.applyToFile(content, c.Dimension)
+			kept, err := c.expected.applyToFile(whole, c.Dimension)
 			if err != nil {
 				return err
 			}
 			return keep(i, kept)
-		}
-		return s.sort(ctx, c.Source(ctx), 0, s.files)
+		})
 	})
 	return err
+}
+
+// Forget drops the rows that the Copy keeps. The expectations remain.
+func (c *Copy) Forget() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.mapped = nil
 }
 
 // load streams the table, and sorts only the expected rows.
 func (c *Copy) load(ctx context.Context) (*mapping, error) {
 	return c.mapFiles(func(keep func(int, []byte) error) error {
-		s := c.sorter(keep)
+		s := c.sorter(withoutContext(keep))
 		return s.sort(ctx, c.expected.apply(c.Source(ctx)), 0, s.files)
 	})
 }
 
-func (c *Copy) sorter(emit func(i int, content []byte) error) *sorter {
+func (c *Copy) sorter(emit Emit) *sorter {
 	return &sorter{dir: c.Dir, dimension: c.Dimension, files: rowfile.NumFiles(c.Rows, c.Dimension), fanOut: maxBuckets, threads: Threads(), emit: emit}
 }
 

@@ -36,7 +36,7 @@ func sourceOf(rows *sparse.Rows) Source {
 func write(t testing.TB, rows *sparse.Rows, files, fanOut int) (table *rowfile.Table, contents [][]byte) {
 	t.Helper()
 	table = &rowfile.Table{Dimension: dimension}
-	s := sorter{dir: t.TempDir(), dimension: dimension, files: files, fanOut: fanOut, emit: func(_ int, content []byte) error {
+	s := sorter{dir: t.TempDir(), dimension: dimension, files: files, fanOut: fanOut, emit: func(_ context.Context, _ int, content []byte) error {
 		e, err := rowfile.Describe(content)
 		table.Files, contents = append(table.Files, e), append(contents, slices.Clone(content))
 		return err

@@ -35,23 +35,33 @@ const (
 	threadBytes = 48 << 20
 )
 
-// Threads returns the number of files that [Copy.Sort] sorts concurrently: one per CPU, within half of GOMEMLIMIT.
-func Threads() int {
+// Threads returns the number of files that can be sorted at the same time: one per CPU, within half of GOMEMLIMIT.
+func Threads() int { return min(fitting(threadBytes), runtime.GOMAXPROCS(0)) }
+
+// fitting returns how many buffers of a size fit into half of GOMEMLIMIT, or 1 if none does.
+func fitting(bytes int64) int {
 	limit := debug.SetMemoryLimit(-1) // A negative argument only queries the limit.
-	return int(max(min(limit/2/threadBytes, int64(runtime.GOMAXPROCS(0))), 1))
+	return int(max(limit/2/bytes, 1))
 }
 
 // Sort divides rows into the given number of files, and passes each to emit, in order. It reads rows once, spills them
 // to dir, and then holds one file in memory at a time. The content is valid until emit returns.
 func Sort(ctx context.Context, dir string, rows Source, dimension, files int, emit func(i int, content []byte) error) error {
-	s := sorter{dir: dir, dimension: dimension, files: files, fanOut: maxBuckets, emit: emit}
+	s := sorter{dir: dir, dimension: dimension, files: files, fanOut: maxBuckets, emit: withoutContext(emit)}
 	return s.sort(ctx, rows, 0, files)
 }
 
 // SortDistinct is like Sort, but accepts several rows for a key if they are equal.
 func SortDistinct(ctx context.Context, dir string, rows Source, dimension, files int, emit func(i int, content []byte) error) error {
-	s := sorter{dir: dir, dimension: dimension, files: files, fanOut: maxBuckets, emit: emit, mergesEqual: true}
+	s := sorter{dir: dir, dimension: dimension, files: files, fanOut: maxBuckets, emit: withoutContext(emit), mergesEqual: true}
 	return s.sort(ctx, rows, 0, files)
+}
+
+// Emit receives file i of a table. The content is valid until it returns. ctx ends when any file fails.
+type Emit = func(ctx context.Context, i int, content []byte) error
+
+func withoutContext(emit func(i int, content []byte) error) Emit {
+	return func(_ context.Context, i int, content []byte) error { return emit(i, content) }
 }
 
 // DuplicateError reports a key that has several rows.
@@ -65,7 +75,7 @@ func (e *DuplicateError) Error() string {
 type sorter struct {
 	dir                      string
 	dimension, files, fanOut int
-	emit                     func(i int, content []byte) error
+	emit                     Emit
 	mergesEqual              bool
 	// threads is the number of buckets that are sorted concurrently. Above 1, calls of emit are concurrent and unordered.
 	threads int
@@ -80,7 +90,7 @@ type sorter struct {
 // sort emits the files [first, end), given all their rows.
 func (s *sorter) sort(ctx context.Context, rows Source, first, end int) error {
 	if end-first == 1 {
-		return s.sortFile(rows, first)
+		return s.sortFile(ctx, rows, first)
 	}
 	span := (end - first + s.fanOut - 1) / s.fanOut // files per bucket
 	buckets := make([]bucket, (end-first+span-1)/span)
@@ -142,7 +152,7 @@ func (s *sorter) reserve(numRows int) {
 }
 
 // sortFile sorts the rows of one file in memory, and emits it.
-func (s *sorter) sortFile(rows Source, file int) (err error) {
+func (s *sorter) sortFile(ctx context.Context, rows Source, file int) (err error) {
 	d := s.dimension
 	s.keys, s.values, s.order = s.keys[:0], s.values[:0], s.order[:0]
 	for piece, err := range rows {
@@ -167,7 +177,7 @@ func (s *sorter) sortFile(rows Source, file int) (err error) {
 	if s.content, err = rowfile.Append(s.content[:0], s.keys[:distinct], s.values, s.order[:distinct], d); err != nil {
 		return err
 	}
-	return s.emit(file, s.content)
+	return s.emit(ctx, file, s.content)
 }
 
 // bucket holds unsorted rows: the latest in memory, and the others in blocks on disk. A block is its length as uint64,

@@ -11,6 +11,8 @@ import (
 	"runtime/debug"
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/weir-ml/weir/model/rowfile"
 	"github.com/weir-ml/weir/model/sparse"
@@ -51,7 +53,7 @@ func TestFilesDependNeitherOnThreadsNorOnRepeatedRows(t *testing.T) {
 		} {
 			contents := make([][]byte, files)
 			s.dir, s.dimension, s.files = t.TempDir(), dimension, files
-			s.emit = func(i int, content []byte) error {
+			s.emit = func(_ context.Context, i int, content []byte) error {
 				contents[i] = append(contents[i], content...)
 				return nil
 			}
@@ -80,11 +82,11 @@ func TestSortOfACopyServesLookups(t *testing.T) {
 		if expected < len(rows.Keys) {
 			c.ExpectOnly(rows.Keys[:expected])
 		}
-		if err := c.Sort(t.Context(), func(int, []byte) error { return full }); !errors.Is(err, full) {
+		if err := c.Sort(t.Context(), 0, func(context.Context, int, []byte) error { return full }); !errors.Is(err, full) {
 			t.Fatalf("got %v, want the error of emit", err)
 		}
 		contents := make([][]byte, rowfile.NumFiles(c.Rows, dimension))
-		if err := c.Sort(t.Context(), func(i int, content []byte) error {
+		if err := c.Sort(t.Context(), 0, func(_ context.Context, i int, content []byte) error {
 			contents[i] = slices.Clone(content)
 			return nil
 		}); err != nil {
@@ -105,6 +107,22 @@ func TestSortOfACopyServesLookups(t *testing.T) {
 	}
 }
 
+func TestSortContinuesWhileAFileIsStored(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	rows := randomRows(rand.New(rand.NewPCG(9, 0)), 100, 0x7fffff)
+	synctest.Test(t, func(t *testing.T) {
+		c := &Copy{Rows: 1 << 20, Dimension: dimension, Dir: t.TempDir(), Source: func(context.Context) Source { return sourceOf(rows) }}
+		start, files := time.Now(), rowfile.NumFiles(c.Rows, dimension)
+		err := c.Sort(t.Context(), 0, func(context.Context, int, []byte) error {
+			time.Sleep(time.Second)
+			return nil
+		})
+		if rounds := int(time.Since(start) / time.Second); err != nil || rounds != (files+1)/2 {
+			t.Errorf("%d files were stored in %d rounds, want two at a time; error %v", files, rounds, err)
+		}
+	})
+}
+
 func TestThreadsFitTheMemoryLimit(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(8))
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
@@ -117,8 +135,8 @@ func TestThreadsFitTheMemoryLimit(t *testing.T) {
 }
 
 func TestSortAllocatesOnlyTheBuffersOfItsThreads(t *testing.T) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
-	const pieces = 1000 // 7 files of almost the full size
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // It sorts two files per CPU.
+	const pieces = 1000                             // 7 files of almost the full size
 	r := rand.New(rand.NewPCG(8, 0))
 	piece := randomRows(r, 1100, 0x7fffff)
 	c := &Copy{Rows: int64(pieces * len(piece.Keys)), Dimension: dimension, Dir: t.TempDir(), Source: func(context.Context) Source {
@@ -136,7 +154,7 @@ func TestSortAllocatesOnlyTheBuffersOfItsThreads(t *testing.T) {
 	c.ExpectOnly(nil)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	if err := c.Sort(t.Context(), func(int, []byte) error { return nil }); err != nil {
+	if err := c.Sort(t.Context(), 0, func(context.Context, int, []byte) error { return nil }); err != nil {
 		t.Fatal(err)
 	}
 	runtime.ReadMemStats(&after)

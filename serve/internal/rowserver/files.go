@@ -1,6 +1,7 @@
 package rowserver
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -9,11 +10,14 @@ import (
 	"path"
 	"path/filepath"
 	"runtime/debug"
+	"slices"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
 
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/internal/wait/readahead"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/rowfile"
 	"github.com/weir-ml/weir/model/rowfile/rowdisk"
@@ -39,7 +43,10 @@ func NewFileCache(nodeCache string, store blob.Store) *FileCache {
 }
 
 // Open maps and verifies the files that hold a part of the table in the bundle at prefix. No file may be used after
-// release. Versions with the same base share the copies of its files, so the later one downloads only its changes.
+// release.
+//
+// It rebuilds the files of a table that is stored in layers, so that a lookup searches one file. It also keeps the copies of
+// the base and the layers, but not in memory, so that the next version downloads only its own layer.
 func (c *FileCache) Open(ctx context.Context, prefix string, t *rowfile.Table, part rowfile.Part) (rows model.RowReader, release func(), err error) {
 	if c.dir != "" {
 		if err := os.MkdirAll(c.dir, 0o700); err != nil {
@@ -47,69 +54,123 @@ func (c *FileCache) Open(ctx context.Context, prefix string, t *rowfile.Table, p
 		}
 		c.removeOrphans()
 	}
-	var copies []*mapping
-	release = func() {
-		for _, m := range copies {
-			m.close()
+	l := &tableLoad{cache: c, prefix: prefix, table: t, files: make(rowfile.Set, len(t.Files))}
+	stack := t.Stack(prefix)
+	for i, end := part.Overlap(len(t.Files)); i < end && err == nil; i++ {
+		if t.Difference == nil {
+			err = l.mapOwn(i, func() ([]byte, error) { return c.store.Get(ctx, path.Join(prefix, t.Name(i)), t.Files[i].Bytes) })
+		} else {
+			err = l.rebuild(ctx, i, stack.Pieces(rowfile.Part{Index: i, Count: len(t.Files)}))
 		}
-	}
-	add := func(key string, file rowfile.Stored, verify func(content []byte) error) error {
-		m, err := c.open(ctx, key, file, verify)
-		if err != nil {
-			release()
-			return err
+		// The garbage collector does not see the mapped files, and would let dead buffers take the memory reserved for them.
+		if l.hasGarbage.Swap(false) {
+			debug.FreeOSMemory()
 		}
-		copies = append(copies, m)
-		return nil
+		err = cmp.Or(err, ctx.Err())
 	}
-	base, baseDir := t.Base(prefix)
-	files := make(rowfile.Set, len(base.Files))
-	for i, end := part.Overlap(len(files)); i < end; i++ {
-		stored := rowfile.Stored{Bytes: base.Files[i].Bytes, SHA256: base.Files[i].SHA256}
-		if err := add(path.Join(baseDir, base.Name(i)), stored, func(content []byte) (err error) {
-			files[i], err = base.Open(i, content)
-			return err
-		}); err != nil {
-			return nil, nil, err
-		}
+	l.keepPieces(nil)
+	if err != nil {
+		l.release()
+		return nil, nil, err
 	}
-	if t.Difference == nil {
-		return files, release, nil
-	}
-	changes := make([]*rowfile.Changes, len(t.Files))
-	for i, end := part.Overlap(len(changes)); i < end; i++ {
-		stored := t.Difference.Changes[i]
-		if err := add(path.Join(prefix, stored.Name()), stored, func(content []byte) (err error) {
-			changes[i], err = t.OpenChanges(i, content)
-			return err
-		}); err != nil {
-			return nil, nil, err
-		}
-	}
-	return rowfile.Layers{Base: files, Changes: changes}, release, nil
+	return l.files, l.release, nil
 }
 
-// open maps the copy of a file. It downloads the file if the copy is missing, or if verify rejects it.
-func (c *FileCache) open(ctx context.Context, key string, stored rowfile.Stored, verify func(content []byte) error) (*mapping, error) {
-	if err := ctx.Err(); err != nil {
-		return nil, err
+// tableLoad is the state of FileCache.Open.
+type tableLoad struct {
+	cache  *FileCache
+	prefix string
+	table  *rowfile.Table
+
+	files      rowfile.Set
+	copies     []*mapping    // all that it has locked, except for those of pieces
+	pieces     []mappedPiece // of the latest file; the next one may need some of them
+	hasGarbage atomic.Bool
+}
+
+type mappedPiece struct {
+	rowfile.Piece
+	copy    *mapping // nil until it is mapped
+	changes *rowfile.Changes
+}
+
+// mapOwn maps file i of the table. produce returns its content if the node has no copy.
+func (l *tableLoad) mapOwn(i int, produce func() ([]byte, error)) error {
+	m, err := l.open(path.Join(l.prefix, l.table.Name(i)), l.table.Files[i].SHA256, produce, func(content []byte) (err error) {
+		l.files[i], err = l.table.Open(i, content)
+		return err
+	})
+	if err == nil {
+		l.copies = append(l.copies, m)
 	}
+	return err
+}
+
+// rebuild is mapOwn for a file that is stored as pieces.
+func (l *tableLoad) rebuild(ctx context.Context, i int, pieces []rowfile.Piece) error {
+	l.keepPieces(pieces)
+	files := make([]*rowfile.Changes, len(pieces))
+	err := readahead.Each(ctx, len(pieces), func(n int) int64 { return pieces[n].Bytes }, func(ctx context.Context, n int) (err error) {
+		p := &l.pieces[n]
+		if p.copy == nil {
+			download := func() ([]byte, error) { return l.cache.store.Get(ctx, p.Key, p.Bytes) }
+			p.copy, err = l.open(p.Key, p.SHA256, download, func(content []byte) (err error) {
+				p.changes, err = p.Open(content)
+				return err
+			})
+		}
+		files[n] = p.changes
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return l.mapOwn(i, func() ([]byte, error) { return rowfile.Merge(files, rowfile.Part{Index: i, Count: len(l.files)}) })
+}
+
+// keepPieces replaces l.pieces. It unmaps those that are no longer needed, but keeps their copies.
+func (l *tableLoad) keepPieces(pieces []rowfile.Piece) {
+	next := make([]mappedPiece, len(pieces))
+	for n, piece := range pieces {
+		next[n].Piece = piece
+	}
+	for _, p := range l.pieces {
+		if n := slices.Index(pieces, p.Piece); n >= 0 {
+			next[n] = p
+		} else if p.copy != nil && p.copy.name == "" { // No other version can find a temporary copy.
+			p.copy.close()
+		} else if p.copy != nil {
+			p.copy.unmap()
+			l.copies = append(l.copies, p.copy)
+		}
+	}
+	l.pieces = next
+}
+
+func (l *tableLoad) release() {
+	for _, m := range l.copies {
+		m.close()
+	}
+}
+
+// open maps the copy of a file. It calls produce if the copy is missing, or if verify rejects it.
+func (l *tableLoad) open(key, hash string, produce func() ([]byte, error), verify func(content []byte) error) (*mapping, error) {
+	c := l.cache
 	var name string
 	if c.dir != "" {
 		// The key is part of the name, so that a bundle cannot get another team's file by listing its hash (I13).
-		name = filepath.Join(c.dir, fmt.Sprintf("%x", sha256.Sum256([]byte(key+"\x00"+stored.SHA256))))
+		name = filepath.Join(c.dir, fmt.Sprintf("%x", sha256.Sum256([]byte(key+"\x00"+hash))))
 		if file, err := os.Open(name); err == nil {
 			if m, err := mapFile(file, name, verify); err == nil {
 				return m, nil
 			}
 		}
 	}
-	content, err := c.store.Get(ctx, key, stored.Bytes)
+	content, err := produce()
 	if err != nil {
 		return nil, err
 	}
-	// The garbage collector does not see the mapped files, and would let dead buffers take the memory reserved for them.
-	defer debug.FreeOSMemory()
+	l.hasGarbage.Store(true)
 	file, err := os.CreateTemp(c.dir, "rows-*")
 	if err != nil {
 		return nil, err
@@ -168,10 +229,15 @@ func mapFile(file *os.File, name string, verify func(content []byte) error) (m *
 	return m, nil
 }
 
-func (m *mapping) close() {
+func (m *mapping) unmap() {
 	if m.content != nil {
 		_ = rowdisk.Unmap(m.content) // It fails only for an invalid mapping.
 	}
+	m.content = nil
+}
+
+func (m *mapping) close() {
+	m.unmap()
 	_ = m.file.Close() // Nothing is buffered.
 	if m.name != "" {
 		removeUnused(m.name)

@@ -104,7 +104,7 @@ func exportTrained(ctx context.Context, step Step, trained model.Trained, name s
 	if b.RowReader != nil && rowdisk.Threads() > 1 { // The step has the memory to do both at once.
 		background.Go(func() { _, _ = fingerprints() }) // The call below returns the result.
 	}
-	rowFiles, err := writeTables(ctx, step, dir, trained, b)
+	rowFiles, err := writeTables(ctx, step, dir, trained, b, m)
 	if err != nil {
 		return nil, err
 	}
