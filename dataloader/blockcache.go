@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	weighted "golang.org/x/sync/semaphore"
+
 	"github.com/weir-ml/weir/dataloader/internal/block"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
 	"github.com/weir-ml/weir/model"
@@ -42,6 +44,8 @@ type BlockCache struct {
 
 	once                 sync.Once
 	threads, sharedFiles semaphore
+	uploads              *weighted.Weighted // the bytes that are being written
+	buffers              sync.Pool          // holds the *[]byte of finished writes
 	decoded, fetched     atomic.Int64
 
 	mu       sync.Mutex // guards bypassed
@@ -91,6 +95,7 @@ const maxFileThreads = 8
 func (c *BlockCache) init() {
 	threads := max(c.Threads, 1)
 	c.threads, c.sharedFiles = make(semaphore, threads), make(semaphore, (2*threads+maxFileThreads-1)/maxFileThreads)
+	c.uploads = weighted.NewWeighted(uploadBytes)
 }
 
 // StoreError is a failure of a BlockStore. Unlike an error in the data, it may not recur.
@@ -110,11 +115,17 @@ func (c *BlockCache) load(ctx context.Context, key string, value any) (bool, err
 }
 
 func (c *BlockCache) save(ctx context.Context, key string, value any) error {
-	var content bytes.Buffer
-	if err := gob.NewEncoder(&content).Encode(value); err != nil {
+	content, err := encodeValue(value)
+	if err != nil {
 		return err
 	}
-	return c.put(ctx, key, content.Bytes())
+	return c.put(ctx, key, content)
+}
+
+func encodeValue(value any) ([]byte, error) {
+	var content bytes.Buffer
+	err := gob.NewEncoder(&content).Encode(value)
+	return content.Bytes(), err
 }
 
 func (c *BlockCache) put(ctx context.Context, key string, content []byte) error {

@@ -389,7 +389,7 @@ func TestKilledDecoderContinues(t *testing.T) {
 		t.Errorf("got %s, want %s", got, want)
 	}
 	maps.DeleteFunc(writes, func(_ string, n int) bool { return n == 1 })
-	if len(writes) > progressBlocks+1 {
+	if len(writes) > 3*progressBlocks { // Up to three rounds are in flight.
 		t.Errorf("%d objects were written again", len(writes))
 	}
 	resumed, fresh := sampleKeysOf(t, files.open, parts.Train, store), sampleKeysOf(t, files.open, parts.Train, newMemoryBlocks())

@@ -1,6 +1,7 @@
 package dataloader
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -52,19 +53,12 @@ func (p *progress) addFindings(e *block.Encoder, s *fileSummary) {
 // decode stores the blocks of the file, and then its index, which it returns. If the file cannot be read or the store fails,
 // the index is Irregular; a reader then parses the file, and reports any error in it.
 func (f *decodedFile) decode(ctx context.Context, open Opener, mayResume bool) (*fileIndex, error) {
-	p, err := f.decodeLines(ctx, open, mayResume)
+	p, err := f.store(ctx, open, f.linesDecoder(mayResume))
 	if errors.Is(err, errOtherProgress) {
-		p, err = f.decodeLines(ctx, open, false)
+		p, err = f.store(ctx, open, f.linesDecoder(false))
 	}
 	if errors.Is(err, csv.ErrIrregular) {
-		p, err = f.decodeRecords(ctx, open)
-	}
-	if err == nil {
-		p.Index.Traits = p.Summary.Traits
-		err = errors.Join(f.cache.save(ctx, f.dir+summaryObject, p.Summary), f.cache.save(ctx, f.dir+keysObject, &p.Keys))
-	}
-	if err == nil {
-		err = f.cache.save(ctx, f.dir+indexObject, &p.Index)
+		p, err = f.store(ctx, open, f.decodeRecords)
 	}
 	switch {
 	case ctx.Err() != nil:
@@ -73,6 +67,24 @@ func (f *decodedFile) decode(ctx context.Context, open Opener, mayResume bool) (
 		return &p.Index, nil
 	}
 	return &fileIndex{Irregular: err.Error()}, nil
+}
+
+// fileDecoder starts to write the blocks of a file, and verifies its digest.
+type fileDecoder func(context.Context, Opener, *uploader) (*progress, error)
+
+// store makes one attempt to write all objects of the file.
+func (f *decodedFile) store(ctx context.Context, open Opener, decode fileDecoder) (p *progress, err error) {
+	err = f.cache.uploading(ctx, func(ctx context.Context, u *uploader) (err error) {
+		if p, err = decode(ctx, open, u); err != nil {
+			return err
+		}
+		p.Index.Traits = p.Summary.Traits
+		if err := cmp.Or(u.save(ctx, f.dir+summaryObject, p.Summary), u.save(ctx, f.dir+keysObject, &p.Keys)); err != nil {
+			return err
+		}
+		return u.saveLast(ctx, f.dir+indexObject, &p.Index)
+	})
+	return p, err
 }
 
 func hashOf(parts ...string) (hash [2]uint64) {
@@ -109,21 +121,19 @@ func (c countedInput) Read(p []byte) (int, error) {
 }
 
 // decodeRecords decodes a file of any format in one thread.
-func (f *decodedFile) decodeRecords(ctx context.Context, open Opener) (*progress, error) {
+func (f *decodedFile) decodeRecords(ctx context.Context, open Opener, u *uploader) (*progress, error) {
 	if err := f.cache.threads.acquire(ctx); err != nil {
 		return nil, err
 	}
 	defer f.cache.threads.release()
 	p, encoder, labels := f.newProgress(), block.NewEncoder(&f.shape), make(map[string]bool)
-	var content []byte
 	flush := func() error {
-		var blockLabels []string
 		p.Index.Records += encoder.Len()
-		content, blockLabels = encoder.Encode(content[:0])
+		content, blockLabels := encoder.Encode(u.buffer())
 		p.addLabels(blockLabels, labels)
 		hash := hashOf(string(content))
 		p.Index.Blocks, p.Index.BlockBytes = append(p.Index.Blocks, hash), max(p.Index.BlockBytes, len(content))
-		return f.cache.put(ctx, f.blockKey(len(p.Index.Blocks)-1, hash), content)
+		return u.put(ctx, f.blockKey(len(p.Index.Blocks)-1, hash), content)
 	}
 	var layout *tabular.Layout
 	bind := func(l *tabular.Layout) error {
@@ -174,8 +184,14 @@ func (f *decodedFile) mayDecodeLines() bool {
 	return format == formatCSV && f.Weight == "" && f.Group == ""
 }
 
+func (f *decodedFile) linesDecoder(mayResume bool) fileDecoder {
+	return func(ctx context.Context, open Opener, u *uploader) (*progress, error) {
+		return f.decodeLines(ctx, open, u, mayResume)
+	}
+}
+
 // decodeLines decodes a CSV file with one valid record per line on all threads. It returns csv.ErrIrregular for any other.
-func (f *decodedFile) decodeLines(ctx context.Context, open Opener, mayResume bool) (*progress, error) {
+func (f *decodedFile) decodeLines(ctx context.Context, open Opener, u *uploader, mayResume bool) (*progress, error) {
 	if !f.mayDecodeLines() {
 		return nil, csv.ErrIrregular
 	}
@@ -191,7 +207,7 @@ func (f *decodedFile) decodeLines(ctx context.Context, open Opener, mayResume bo
 	}
 	defer in.close()
 	r, _ := in.newReader() // decodeRecords meets the same error.
-	d := &lineDecoder{decodedFile: f, progress: f.newProgress(), labels: make(map[string]bool), idle: make(chan *lineParser, maxFileThreads)}
+	d := &lineDecoder{decodedFile: f, uploader: u, progress: f.newProgress(), labels: make(map[string]bool), idle: make(chan *lineParser, maxFileThreads)}
 	d.reader = csvReaderOf(r)
 	if d.reader == nil {
 		return nil, csv.ErrIrregular
@@ -203,7 +219,7 @@ func (f *decodedFile) decodeLines(ctx context.Context, open Opener, mayResume bo
 	}
 	for err == nil {
 		if err = d.decodeSome(ctx, chunks); err == nil {
-			err = f.cache.save(ctx, f.dir+progressObject, d.progress)
+			err = u.saveLast(ctx, f.dir+progressObject, d.progress)
 		}
 	}
 	if !errors.Is(err, io.EOF) {
@@ -226,11 +242,12 @@ func csvReaderOf(r tabular.Reader) (reader *csv.Reader) {
 type lineDecoder struct {
 	*decodedFile
 	*progress
-	reader *csv.Reader
-	header string // what the meaning of a chunk depends on
-	labels map[string]bool
-	all    []*lineParser
-	idle   chan *lineParser
+	uploader *uploader
+	reader   *csv.Reader
+	header   string // what the meaning of a chunk depends on
+	labels   map[string]bool
+	all      []*lineParser
+	idle     chan *lineParser
 }
 
 // lineParser holds the state of a goroutine that parses chunks.
@@ -241,7 +258,6 @@ type lineParser struct {
 	encoder *block.Encoder
 	summary *fileSummary
 	records tabular.Block
-	content []byte
 	largest int // the size of its largest block
 }
 
@@ -268,7 +284,7 @@ func (d *lineDecoder) resume(ctx context.Context, chunks *csv.Chunks) error {
 
 // decodeSome decodes the next progressBlocks chunks, and adds them to the progress. At the end, it returns io.EOF.
 func (d *lineDecoder) decodeSome(ctx context.Context, chunks *csv.Chunks) (err error) {
-	parsing, ctx := errgroup.WithContext(ctx)
+	parsing, parsingCtx := errgroup.WithContext(ctx)
 	hashes, labels := make([][2]uint64, progressBlocks), make([][]string, progressBlocks)
 	first, count := len(d.Index.Blocks), 0
 	for ; count < progressBlocks; count++ {
@@ -276,21 +292,24 @@ func (d *lineDecoder) decodeSome(ctx context.Context, chunks *csv.Chunks) (err e
 		var lines int
 		var parser *lineParser
 		if chunk, lines, err = chunks.Next(d.BlockRecords); err == nil {
-			parser, err = d.takeParser(ctx)
+			parser, err = d.takeParser(parsingCtx)
 		}
 		if err != nil {
 			break
 		}
 		d.Index.Records += lines
 		i := count
-		parsing.Go(func() (err error) {
+		parsing.Go(func() error {
 			defer d.cache.threads.release()
 			hashes[i] = hashOf(d.header, chunk)
-			if labels[i], err = parser.parse(chunk, lines); err != nil {
+			if err := parser.parse(chunk, lines); err != nil {
 				return err // The parser holds a part of the chunk, so it is not used again.
 			}
-			defer func() { d.idle <- parser }()
-			return d.cache.put(ctx, d.blockKey(first+i, hashes[i]), parser.content)
+			var content []byte
+			content, labels[i] = parser.encoder.Encode(d.uploader.buffer())
+			parser.largest = max(parser.largest, len(content))
+			d.idle <- parser
+			return d.uploader.put(ctx, d.blockKey(first+i, hashes[i]), content)
 		})
 	}
 	if parseErr := parsing.Wait(); parseErr != nil {
@@ -336,8 +355,8 @@ func (d *lineDecoder) takeParser(ctx context.Context) (*lineParser, error) {
 	return parser, nil
 }
 
-// parse encodes a chunk in p.content, and returns its labels. A record that it cannot parse may continue in the next chunk.
-func (p *lineParser) parse(chunk string, lines int) (labels []string, err error) {
+// parse adds a chunk to the encoder. A record that it cannot parse may continue in the next chunk.
+func (p *lineParser) parse(chunk string, lines int) (err error) {
 	p.blocks.Continue()
 	for err = p.reader.Load(chunk); err == nil; {
 		if err = p.blocks.ReadBlock(&p.records); err == nil {
@@ -345,15 +364,13 @@ func (p *lineParser) parse(chunk string, lines int) (labels []string, err error)
 		}
 	}
 	if !errors.Is(err, io.EOF) || p.encoder.Len() != lines {
-		return nil, csv.ErrIrregular
+		return csv.ErrIrregular
 	}
 	if p.columns != nil {
 		if p.columns.Decode() != nil {
-			return nil, csv.ErrIrregular
+			return csv.ErrIrregular
 		}
 		p.encoder.AddColumns(p.columns)
 	}
-	p.content, labels = p.encoder.Encode(p.content[:0])
-	p.largest = max(p.largest, len(p.content))
-	return labels, nil
+	return nil
 }

@@ -56,11 +56,11 @@ func TestColumnsEqualRecords(t *testing.T) {
 		store := newMemoryBlocks()
 		cache := &BlockCache{Store: store}
 		f := cache.attach([]File{files.add("1.csv", content)}, tabular.Rules{Edition: edition.Newest}, decoder)[0].cached.decodings[0]
-		got, err := f.decodeLines(t.Context(), files.open, false)
+		got, err := f.store(t.Context(), files.open, f.linesDecoder(false))
 		if err != nil {
 			t.Fatalf("seed %d: by column: %v", seed, err)
 		}
-		want, err := f.decodeRecords(t.Context(), files.open)
+		want, err := f.store(t.Context(), files.open, f.decodeRecords)
 		if err != nil {
 			t.Fatalf("seed %d: by record: %v", seed, err)
 		}

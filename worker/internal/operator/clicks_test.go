@@ -66,6 +66,20 @@ func writeClicks(t testing.TB, seed uint64, records int) string {
 	return path
 }
 
+// withClickColumns returns a split that reads the logs of writeClicks.
+func withClickColumns(config workflow.SplitConfig) workflow.SplitConfig {
+	config.Label, config.Header = "click", []string{"click"}
+	for i := range numClickCounts + len(clickCardinalities) {
+		name := fmt.Sprint("C", i)
+		config.Header = append(config.Header, name)
+		if i < numClickCounts {
+			name = "log(" + name + ")"
+		}
+		config.Categories = append(config.Categories, name)
+	}
+	return config
+}
+
 // clicks is a split of a training day and a test day.
 type clicks struct {
 	store       blob.Store
@@ -82,15 +96,7 @@ func newClicks(t testing.TB, records int, adjust func(*workflow.SplitConfig)) *c
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { store.Close() })
-	config := workflow.SplitConfig{Data: writeClicks(t, 1, records), Test: writeClicks(t, 2, records), Label: "click", Header: []string{"click"}}
-	for i := range numClickCounts + len(clickCardinalities) {
-		name := fmt.Sprint("C", i)
-		config.Header = append(config.Header, name)
-		if i < numClickCounts {
-			name = "log(" + name + ")"
-		}
-		config.Categories = append(config.Categories, name)
-	}
+	config := withClickColumns(workflow.SplitConfig{Data: writeClicks(t, 1, records), Test: writeClicks(t, 2, records)})
 	adjust(&config)
 	c := &clicks{store: store}
 	step := c.step(t, config)
