@@ -215,6 +215,7 @@ func (c *census) bind(l *tabular.Layout, bind func(*tabular.Layout) error) error
 	if err := bind(l); err != nil {
 		return err
 	}
+	l.Needs = tabular.NeedsNoKeys
 	if c.selection.Group != "" {
 		l.Group = c.selection.Group
 	}

@@ -1,9 +1,14 @@
 package dataloader
 
 import (
+	"cmp"
+	"context"
+	"maps"
 	"slices"
 
+	"github.com/weir-ml/weir/dataloader/internal/block"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
+	"github.com/weir-ml/weir/internal/wait/readahead"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/model/drift"
 )
@@ -15,16 +20,27 @@ type baselineSample struct {
 	// column and has one value per record. It is nil before the first block.
 	categories []int
 	starts     []int // offset of each category's keys for the current record, if there are lists
+	// outlined holds the sampled records that were read from outlines, by the address of their first key. Most are replaced before
+	// fetchKeys reads their keys.
+	outlined map[*uint64]outlinedRecord
 }
 
-// sampleBaseline adds a block of training records.
-func (s *splitter) sampleBaseline(b *tabular.Block) {
+type outlinedRecord struct {
+	index int      // across all files
+	keys  []uint64 // belongs to the sampler
+}
+
+// sampleBaseline adds a block of training records, given their indexes across all files.
+func (s *splitter) sampleBaseline(b *tabular.Block, indexes []int) {
 	if b.Rows == 0 {
 		return
 	}
 	sample := &s.baselineSample
 	if sample.categories == nil {
 		sample.categories, sample.starts = sampledCategories(s.categories), make([]int, len(s.categories))
+	}
+	if sample.outlined == nil {
+		sample.outlined = make(map[*uint64]outlinedRecord)
 	}
 	width := len(b.Features) / b.Rows
 	numSampled := min(len(s.features), drift.MaxNumbers)
@@ -42,6 +58,14 @@ func (s *splitter) sampleBaseline(b *tabular.Block) {
 		}
 		copy(numbers, record[:numSampled])
 		copy(numbers[numSampled:], label)
+		if len(keys) == 0 {
+			continue
+		}
+		if b.IsOutline {
+			sample.outlined[&keys[0]] = outlinedRecord{indexes[row], keys}
+			continue
+		}
+		delete(sample.outlined, &keys[0])
 		for i, category := range sample.categories {
 			if numCounts > 0 {
 				keys[i] = b.Keys[sample.starts[category]]
@@ -50,6 +74,58 @@ func (s *splitter) sampleBaseline(b *tabular.Block) {
 			}
 		}
 	}
+}
+
+// fetchKeys completes the outlined records from their blocks.
+func (s *baselineSample) fetchKeys(ctx context.Context, open Opener, files []File) error {
+	records := slices.SortedFunc(maps.Values(s.outlined), func(a, b outlinedRecord) int { return cmp.Compare(a.index, b.index) })
+	s.outlined = nil
+	var blocks []sampledBlock
+	first := 0
+	for _, f := range files {
+		for len(records) > 0 && records[0].index < first+f.Records {
+			decoded := f.cached.decodings[0]
+			index, err := decoded.open(ctx, open, true)
+			if err != nil {
+				return err
+			}
+			b := sampledBlock{file: decoded, index: index, number: (records[0].index - first) / decoded.BlockRecords}
+			b.first = first + b.number*decoded.BlockRecords
+			end := min(b.first+decoded.BlockRecords, first+f.Records)
+			count, _ := slices.BinarySearchFunc(records, end, func(r outlinedRecord, end int) int { return cmp.Compare(r.index, end) })
+			b.records, records = records[:count], records[count:]
+			blocks = append(blocks, b)
+		}
+		first += f.Records
+	}
+	size := func(i int) int64 { return int64(blocks[i].index.BlockBytes) }
+	return readahead.Each(ctx, len(blocks), size, func(ctx context.Context, i int) error { return blocks[i].fetchKeys(ctx, open, s.categories) })
+}
+
+// sampledBlock is a block with outlined records.
+type sampledBlock struct {
+	file    *decodedFile
+	index   *fileIndex
+	number  int
+	first   int // index of its first record across all files
+	records []outlinedRecord
+}
+
+func (b sampledBlock) fetchKeys(ctx context.Context, open Opener, categories []int) error {
+	fetched, err := b.file.block(ctx, open, b.index, b.number)
+	if err != nil {
+		return err
+	}
+	projection := &block.Projection{Categories: categories}
+	var record tabular.Block
+	for _, r := range b.records {
+		record.Reset()
+		if err := fetched.Append(&record, r.index-b.first, projection, nil); err != nil {
+			return err
+		}
+		copy(r.keys, record.Keys)
+	}
+	return nil
 }
 
 func sampledCategories(categories []model.Category) []int {

@@ -71,7 +71,7 @@ func (c *BlockCache) bypass(path, reason string) {
 // BytesDecoded returns how many bytes of files the cache has decoded so far.
 func (c *BlockCache) BytesDecoded() int64 { return c.decoded.Load() }
 
-// BytesFetched returns the size of the blocks that readers have fetched so far.
+// BytesFetched returns the size of the blocks and outlines that readers have fetched so far.
 func (c *BlockCache) BytesFetched() int64 { return c.fetched.Load() }
 
 // semaphore limits concurrent work.
@@ -145,8 +145,10 @@ type fileIndex struct {
 	// Blocks has a hash of everything that each block was made from, including the header. It is part of the block's key, and
 	// an index is stored only once the file's digest is verified. A file that has changed can thus neither add nor replace a block.
 	Blocks [][2]uint64
-	// BlockBytes is the size of the largest block.
-	BlockBytes int
+	// BlockBytes and OutlineBytes are the sizes of the largest block and outline. The latter is 0 if there are no outlines.
+	BlockBytes, OutlineBytes int
+	// Classes has, for each label, the class that the fingerprints of the outlines presume, or ambiguousClass if they disagree.
+	Classes map[string]int32
 	// Labels are in the order of their first records.
 	Labels      []string
 	HasMissing  []bool // parallel to Decoding.Numbers
@@ -337,9 +339,18 @@ func (f *decodedFile) block(ctx context.Context, open Opener, index *fileIndex, 
 		if err != nil {
 			return false, &StoreError{err}
 		}
-		f.cache.fetched.Add(int64(len(content)))
-		b, err = block.Parse(content, &f.shape)
-		return err == nil && b.Rows == min(f.BlockRecords, index.Records-number*f.BlockRecords), nil
+		b = f.parseBlock(content, &f.shape, index, number)
+		return b != nil, nil
 	})
 	return b, err
+}
+
+// parseBlock returns a fetched block or outline, or nil if it is damaged.
+func (f *decodedFile) parseBlock(content []byte, shape *block.Shape, index *fileIndex, number int) *block.Block {
+	f.cache.fetched.Add(int64(len(content)))
+	b, err := block.Parse(content, shape)
+	if err != nil || b.Rows != min(f.BlockRecords, index.Records-number*f.BlockRecords) {
+		return nil
+	}
+	return b
 }

@@ -84,9 +84,9 @@ func refuseFiles(_ context.Context, path string) (Input, error) {
 
 // useSmallBlocks makes every dataset large, with blocks of a few dozen records.
 func useSmallBlocks(t *testing.T) {
-	small, size, progress := maxSmallBytes, blockBytes, progressBlocks
-	maxSmallBytes, blockBytes, progressBlocks = 0, 4<<10, 4
-	t.Cleanup(func() { maxSmallBytes, blockBytes, progressBlocks = small, size, progress })
+	small, size, progress, outlines := maxSmallBytes, blockBytes, progressBlocks, outlineBlocks
+	maxSmallBytes, blockBytes, progressBlocks, outlineBlocks = 0, 4<<10, 4, 2
+	t.Cleanup(func() { maxSmallBytes, blockBytes, progressBlocks, outlineBlocks = small, size, progress, outlines })
 }
 
 // ordersCSV returns records with every kind of column. Some flaws make a file unfit for parsing in chunks, or invalid.
@@ -287,6 +287,9 @@ func TestBlocksEqualParsing(t *testing.T) {
 				}
 				compareTables(t, parsed, mustOpen(t, open, set.WithBlocks(newCache())), random)
 				checkBlockTable(t, random, open, set.WithBlocks(newCache()), parsed)
+				if !slices.Equal(fingerprintsOf(t, open, set.WithBlocks(newCache())), fingerprintsOf(t, files.open, set)) {
+					t.Fatal("the fingerprints differ")
+				}
 			}
 		})
 	}
@@ -389,7 +392,7 @@ func TestKilledDecoderContinues(t *testing.T) {
 		t.Errorf("got %s, want %s", got, want)
 	}
 	maps.DeleteFunc(writes, func(_ string, n int) bool { return n == 1 })
-	if len(writes) > 3*progressBlocks { // Up to three rounds are in flight.
+	if len(writes) > 3*(progressBlocks+progressBlocks/outlineBlocks) { // Up to three rounds are in flight.
 		t.Errorf("%d objects were written again", len(writes))
 	}
 	resumed, fresh := sampleKeysOf(t, files.open, parts.Train, store), sampleKeysOf(t, files.open, parts.Train, newMemoryBlocks())

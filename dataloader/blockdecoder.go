@@ -27,15 +27,61 @@ type progress struct {
 var progressBlocks = 256
 
 func (f *decodedFile) newProgress() *progress {
-	return &progress{Index: fileIndex{HasMissing: make([]bool, len(f.Numbers))}, Summary: newFileSummary()}
+	return &progress{Index: fileIndex{HasMissing: make([]bool, len(f.Numbers)), Classes: make(map[string]int32)}, Summary: newFileSummary()}
 }
 
-// addLabels appends the labels that are new.
-func (p *progress) addLabels(labels []string, seen map[string]bool) {
-	for _, label := range labels {
-		if !seen[label] {
-			seen[label] = true
-			p.Index.Labels = append(p.Index.Labels, label)
+// encodedBlock is what remains of a block once its write has begun.
+type encodedBlock struct {
+	hash    [2]uint64
+	bytes   int
+	labels  []string
+	classes []int32 // parallel to labels; see presumeClasses
+	outline []byte
+}
+
+// blockEncoder holds the state of a thread that encodes blocks.
+type blockEncoder struct {
+	*block.Encoder
+	outliner
+}
+
+// encode removes the records of an encoder, and returns their block. The caller sets the hash.
+func (d *decoder) encode(e *blockEncoder, buffer []byte) (content []byte, b encodedBlock, err error) {
+	content, b.labels = e.Encode(buffer)
+	b.bytes, b.classes = len(content), make([]int32, len(b.labels))
+	if d.shape.HasOutlines() {
+		b.classes = d.presumeClasses(b.labels)
+		b.outline, err = e.outline(content, &d.shape, b.classes)
+	}
+	return content, b, err
+}
+
+// addBlocks adds the next blocks to an index, and starts to write their outlines. The index has a multiple of outlineBlocks.
+func (f *decodedFile) addBlocks(ctx context.Context, u *uploader, index *fileIndex, blocks []encodedBlock) error {
+	for group := range slices.Chunk(blocks, outlineBlocks) {
+		first, outlines := len(index.Blocks), make([][]byte, len(group))
+		for i, b := range group {
+			index.add(b)
+			outlines[i] = b.outline
+		}
+		if !f.shape.HasOutlines() {
+			continue
+		}
+		if err := u.save(ctx, f.outlineKey(first, index.Blocks), outlines); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (index *fileIndex) add(b encodedBlock) {
+	index.Blocks = append(index.Blocks, b.hash)
+	index.BlockBytes, index.OutlineBytes = max(index.BlockBytes, b.bytes), max(index.OutlineBytes, len(b.outline))
+	for i, label := range b.labels {
+		if class, exists := index.Classes[label]; !exists {
+			index.Labels, index.Classes[label] = append(index.Labels, label), b.classes[i]
+		} else if class != b.classes[i] {
+			index.Classes[label] = ambiguousClass
 		}
 	}
 }
@@ -126,14 +172,21 @@ func (f *decodedFile) decodeRecords(ctx context.Context, open Opener, u *uploade
 		return nil, err
 	}
 	defer f.cache.threads.release()
-	p, encoder, labels := f.newProgress(), block.NewEncoder(&f.shape), make(map[string]bool)
+	p, encoder := f.newProgress(), &blockEncoder{Encoder: block.NewEncoder(&f.shape)}
+	var group []encodedBlock // not yet in the index
 	flush := func() error {
 		p.Index.Records += encoder.Len()
-		content, blockLabels := encoder.Encode(u.buffer())
-		p.addLabels(blockLabels, labels)
-		hash := hashOf(string(content))
-		p.Index.Blocks, p.Index.BlockBytes = append(p.Index.Blocks, hash), max(p.Index.BlockBytes, len(content))
-		return u.put(ctx, f.blockKey(len(p.Index.Blocks)-1, hash), content)
+		content, b, err := f.encode(encoder, u.buffer())
+		if err != nil {
+			return err
+		}
+		b.hash = hashOf(string(content))
+		err = u.put(ctx, f.blockKey(len(p.Index.Blocks)+len(group), b.hash), content)
+		group = append(group, b)
+		if err == nil && len(group) == outlineBlocks {
+			err, group = f.addBlocks(ctx, u, &p.Index, group), nil
+		}
+		return err
 	}
 	var layout *tabular.Layout
 	bind := func(l *tabular.Layout) error {
@@ -141,7 +194,7 @@ func (f *decodedFile) decodeRecords(ctx context.Context, open Opener, u *uploade
 		if f.SkipsInvalid {
 			l.Bad = p.Index.Invalid.collect(f.file.Path)
 		}
-		return f.bind(l, encoder, p.Summary)
+		return f.bind(l, encoder.Encoder, p.Summary)
 	}
 	read, err := scan(ctx, f.cache.countingOpener(open), f.file, f.rules, bind, func(b *tabular.Block) error {
 		for first, end := 0, 0; first < b.Rows; first = end {
@@ -158,6 +211,9 @@ func (f *decodedFile) decodeRecords(ctx context.Context, open Opener, u *uploade
 	})
 	if err == nil && encoder.Len() > 0 {
 		err = flush()
+	}
+	if err == nil {
+		err = f.addBlocks(ctx, u, &p.Index, group)
 	}
 	if layout != nil {
 		p.Index.Joined = layout.Joined
@@ -207,7 +263,7 @@ func (f *decodedFile) decodeLines(ctx context.Context, open Opener, u *uploader,
 	}
 	defer in.close()
 	r, _ := in.newReader() // decodeRecords meets the same error.
-	d := &lineDecoder{decodedFile: f, uploader: u, progress: f.newProgress(), labels: make(map[string]bool), idle: make(chan *lineParser, maxFileThreads)}
+	d := &lineDecoder{decodedFile: f, uploader: u, progress: f.newProgress(), idle: make(chan *lineParser, maxFileThreads)}
 	d.reader = csvReaderOf(r)
 	if d.reader == nil {
 		return nil, csv.ErrIrregular
@@ -245,7 +301,6 @@ type lineDecoder struct {
 	uploader *uploader
 	reader   *csv.Reader
 	header   string // what the meaning of a chunk depends on
-	labels   map[string]bool
 	all      []*lineParser
 	idle     chan *lineParser
 }
@@ -255,10 +310,9 @@ type lineParser struct {
 	reader  *csv.Reader
 	blocks  tabular.BlockReader
 	columns *tabular.ColumnBatch // nil if a category is a list; the reader then decodes each record
-	encoder *block.Encoder
+	encoder *blockEncoder
 	summary *fileSummary
 	records tabular.Block
-	largest int // the size of its largest block
 }
 
 // resume skips the chunks that an earlier decoder has stored.
@@ -276,16 +330,13 @@ func (d *lineDecoder) resume(ctx context.Context, chunks *csv.Chunks) error {
 		}
 	}
 	d.progress = earlier
-	for _, label := range earlier.Index.Labels {
-		d.labels[label] = true
-	}
 	return nil
 }
 
 // decodeSome decodes the next progressBlocks chunks, and adds them to the progress. At the end, it returns io.EOF.
 func (d *lineDecoder) decodeSome(ctx context.Context, chunks *csv.Chunks) (err error) {
 	parsing, parsingCtx := errgroup.WithContext(ctx)
-	hashes, labels := make([][2]uint64, progressBlocks), make([][]string, progressBlocks)
+	blocks := make([]encodedBlock, progressBlocks)
 	first, count := len(d.Index.Blocks), 0
 	for ; count < progressBlocks; count++ {
 		var chunk string
@@ -301,25 +352,28 @@ func (d *lineDecoder) decodeSome(ctx context.Context, chunks *csv.Chunks) (err e
 		i := count
 		parsing.Go(func() error {
 			defer d.cache.threads.release()
-			hashes[i] = hashOf(d.header, chunk)
+			hash := hashOf(d.header, chunk)
 			if err := parser.parse(chunk, lines); err != nil {
 				return err // The parser holds a part of the chunk, so it is not used again.
 			}
-			var content []byte
-			content, labels[i] = parser.encoder.Encode(d.uploader.buffer())
-			parser.largest = max(parser.largest, len(content))
+			content, b, err := d.encode(parser.encoder, d.uploader.buffer())
+			if err != nil {
+				return err
+			}
 			d.idle <- parser
-			return d.uploader.put(ctx, d.blockKey(first+i, hashes[i]), content)
+			b.hash = hash
+			blocks[i] = b
+			return d.uploader.put(ctx, d.blockKey(first+i, hash), content)
 		})
 	}
 	if parseErr := parsing.Wait(); parseErr != nil {
 		return parseErr
 	}
-	d.Index.Blocks = append(d.Index.Blocks, hashes[:count]...)
-	d.addLabels(slices.Concat(labels...), d.labels)
+	if err := d.addBlocks(ctx, d.uploader, &d.Index, blocks[:count]); err != nil {
+		return err
+	}
 	for _, parser := range d.all {
-		d.addFindings(parser.encoder, parser.summary)
-		d.Index.BlockBytes = max(d.Index.BlockBytes, parser.largest)
+		d.addFindings(parser.encoder.Encoder, parser.summary)
 	}
 	return err
 }
@@ -342,9 +396,9 @@ func (d *lineDecoder) takeParser(ctx context.Context) (*lineParser, error) {
 		return parser, nil
 	default:
 	}
-	parser := &lineParser{reader: d.reader.Fork(), encoder: block.NewEncoder(&d.shape), summary: newFileSummary()}
+	parser := &lineParser{reader: d.reader.Fork(), encoder: &blockEncoder{Encoder: block.NewEncoder(&d.shape)}, summary: newFileSummary()}
 	parser.blocks.RecordReader = parser.reader
-	if err := d.bind(parser.reader.Columns(), parser.encoder, parser.summary); err != nil {
+	if err := d.bind(parser.reader.Columns(), parser.encoder.Encoder, parser.summary); err != nil {
 		d.cache.threads.release()
 		return nil, err
 	}

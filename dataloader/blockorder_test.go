@@ -87,7 +87,8 @@ func TestReplicaFetchesOnlyItsShare(t *testing.T) {
 	files, store := new(memoryFiles), newMemoryBlocks()
 	file := files.add("1.csv", ordersCSV(rand.New(rand.NewPCG(1, 2)), 20_000, ""))
 	whole := &BlockCache{Store: store}
-	divideToJSON(t, files.open, ordersOf(file), whole)
+	all, _ := divideToJSON(t, files.open, ordersOf(file), &BlockCache{Store: store})
+	mustOpen(t, refuseFiles, all.Train.WithBlocks(whole))
 	for name, c := range map[string]struct {
 		stratify, inOrder bool
 		downsample        map[string]float64

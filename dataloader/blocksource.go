@@ -53,35 +53,51 @@ func (s *blockSource) replay(ctx context.Context, open Opener, l *tabular.Layout
 		return err
 	}
 	l.Transcoder.FirstLine, l.Joined = s.index.ForeignLine, s.index.Joined
-	read := func(ctx context.Context, number int) (*block.Block, error) {
-		return s.block(ctx, open, s.index, number)
+	r := &replayer{path: s.file.Path, layout: l, projection: s.projection, visit: visit, isOutline: s.suitsOutlines(l)}
+	objects, objectBytes := len(s.index.Blocks), s.index.BlockBytes
+	read := func(ctx context.Context, i int) ([]*block.Block, error) {
+		b, err := s.block(ctx, open, s.index, i)
+		return []*block.Block{b}, err
 	}
-	var records tabular.Block
-	first := 0
-	for b, err := range readahead.InOrder(ctx, len(s.index.Blocks), readahead.AtMost(int64(s.index.BlockBytes)), read) {
+	if r.isOutline {
+		objects, objectBytes, r.projection = (objects+outlineBlocks-1)/outlineBlocks, s.index.OutlineBytes*outlineBlocks, s.projection.Outline()
+		read = func(ctx context.Context, i int) ([]*block.Block, error) {
+			return s.outlines(ctx, open, i*outlineBlocks)
+		}
+	}
+	for blocks, err := range readahead.InOrder(ctx, objects, readahead.AtMost(int64(objectBytes)), read) {
+		for i := 0; i < len(blocks) && err == nil; i++ {
+			err = r.add(blocks[i])
+		}
 		if err != nil {
 			return err
 		}
-		if err := s.visitBlock(b, first, l, &records, visit); err != nil {
-			return err
-		}
-		first += s.BlockRecords
 	}
 	return nil
 }
 
-// visitBlock passes the records of a block to visit. first is the number of its first record in the file.
-func (s *blockSource) visitBlock(b *block.Block, first int, l *tabular.Layout, records *tabular.Block, visit visitor) error {
-	classes, err := classesOf(b, l)
-	for start := 0; start < b.Rows && err == nil; start += tabular.BlockRows {
-		records.Reset()
-		for row := start; row < min(start+tabular.BlockRows, b.Rows) && err == nil; row++ {
-			err = b.Append(records, row, s.projection, classes)
+// replayer passes the records of a file's blocks, or of their outlines, to a visitor.
+type replayer struct {
+	path       string
+	layout     *tabular.Layout
+	projection *block.Projection
+	isOutline  bool
+	visit      visitor
+
+	next    int // the number of the next record in the file
+	records tabular.Block
+}
+
+func (r *replayer) add(b *block.Block) error {
+	classes, err := classesOf(b, r.layout)
+	for first := 0; first < b.Rows && err == nil; first += tabular.BlockRows {
+		rows := min(tabular.BlockRows, b.Rows-first)
+		r.records.Reset()
+		r.records.IsOutline = r.isOutline
+		if err = b.AppendRows(&r.records, first, first+rows, r.projection, classes); err == nil {
+			err = visitError(r.visit(&r.records), r.path, rows, r.next)
 		}
-		rows := records.Rows
-		if err == nil {
-			err = visitError(visit(records), s.file.Path, rows, first+start)
-		}
+		r.next += rows
 	}
 	return err
 }

@@ -51,6 +51,7 @@ type builder struct {
 	needsListWeights bool // see model.Batch.ListWeights
 
 	onBlock func(*tabular.Block) // if not nil, receives the selected records instead of the table
+	needs   tabular.Need         // of onBlock
 }
 
 func newBuilder(d Dataset) (*builder, error) {
@@ -110,13 +111,18 @@ func (b *builder) readFiles(ctx context.Context, open Opener) (err error) {
 	}
 	defer b.prepareBlocks(ctx, open)()
 	bad := &tabular.BadRecords{Allowed: b.dataset.BadRecords}
+	bindColumns := b.binder(bad)
+	bind := func(l *tabular.Layout) error {
+		l.Needs = b.needs
+		return bindColumns(l)
+	}
 	for _, f := range b.dataset.Files {
 		b.skipTo = b.nextRecord + uint64(f.Skip)
 		if f.isSkipped() {
 			b.nextRecord = b.skipTo
 		} else {
 			open, f := withoutContent(open, f)
-			if _, err := scan(ctx, open, f, b.dataset.rules(), b.binder(bad), b.add); err != nil {
+			if _, err := scan(ctx, open, f, b.dataset.rules(), bind, b.add); err != nil {
 				return err
 			}
 		}

@@ -218,7 +218,7 @@ func (d Dataset) markDropped(ctx context.Context, open Opener) error {
 	}
 	stored := loadAll(ctx, places, func(i int) int { return (d.Files[i].Records + 7) / 8 })
 	dropped, record := make([]droppedRecords, len(d.Files)), uint64(0)
-	bind := b.binder(&tabular.BadRecords{Allowed: d.BadRecords})
+	bind := withoutKeys(b.binder(&tabular.BadRecords{Allowed: d.BadRecords}))
 	for i, f := range d.Files {
 		marks := &dropped[i]
 		marks.first, marks.bits = record, stored[i]

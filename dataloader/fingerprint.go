@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 
 	"github.com/cespare/xxhash/v2"
@@ -78,21 +77,22 @@ func (b *builder) fingerprints(ctx context.Context, open Opener, ignored []strin
 	if len(d.Schema.Raw) > 0 {
 		onHash = func(hash uint64) { decoded = append(decoded, hash) }
 	}
-	isIgnored := make([]bool, len(numeric)+d.Schema.NumTargets()+1)
+	var positions []int // of the ignored features
 	for i, f := range numeric {
-		isIgnored[i] = slices.Contains(ignored, f.Name)
+		if slices.Contains(ignored, f.Name) {
+			positions = append(positions, i)
+		}
+	}
+	if positions == nil {
+		b.needs = tabular.NeedsFingerprints
 	}
 	b.onBlock = func(block *tabular.Block) {
 		for row := range slices.Chunk(block.Features, max(len(block.Features)/max(block.Rows, 1), 1)) {
-			for i, x := range row {
-				if x == 0 || isIgnored[i] { // Tools differ in whether they keep the sign of a zero, and the bits of a NaN.
-					row[i] = 0
-				} else if x != x {
-					row[i] = float32(math.NaN())
-				}
+			for _, i := range positions {
+				row[i] = 0
 			}
 		}
-		block.Hash(onHash)
+		block.Fingerprints(onHash)
 	}
 	if err := b.readFiles(ctx, open); err != nil || len(d.Schema.Raw) == 0 {
 		return err
@@ -120,7 +120,7 @@ func (d Dataset) RowCounters(ctx context.Context, open Opener) (names []string, 
 		return nil, err
 	}
 	open, f := withoutContent(open, d.Files[0])
-	_, err = scan(ctx, open, f, d.rules(), b.binder(&tabular.BadRecords{Allowed: d.BadRecords}), func(block *tabular.Block) error {
+	_, err = scan(ctx, open, f, d.rules(), withoutKeys(b.binder(&tabular.BadRecords{Allowed: d.BadRecords})), func(block *tabular.Block) error {
 		width := len(block.Features) / max(block.Rows, 1)
 		for i, feature := range d.Schema.Numeric() {
 			counts := block.Rows >= minRecords && (block.Features[i] == 0 || block.Features[i] == 1)

@@ -53,6 +53,7 @@ type splitter struct {
 	durations      map[string]string // see findUnits
 	elapsed        []elapsedColumn
 	baselineSample baselineSample
+	selected       []int // indexes of the training records of the current block, across all files
 
 	files            []File // the training files, followed by the test files
 	numTrainingFiles int
@@ -95,7 +96,7 @@ func (s *splitter) selectLast(ctx context.Context, open Opener, files []File) er
 	}
 	records := 0
 	for _, f := range files {
-		if _, err := scan(ctx, open, f, s.rules(), bind, func(b *tabular.Block) error { records += b.Rows; return nil }); err != nil {
+		if _, err := scan(ctx, open, f, s.rules(), withoutKeys(bind), func(b *tabular.Block) error { records += b.Rows; return nil }); err != nil {
 			return err
 		}
 	}
@@ -131,7 +132,7 @@ func (s *splitter) readFiles(ctx context.Context, open Opener, all []File, numTr
 		s.inTestFiles, s.file = i >= numTraining, nil
 		prevRecords := s.records
 		s.training.addFile(all[i], uint64(prevRecords))
-		if all[i], err = scan(ctx, open, all[i], s.rules(), s.bindLayout, s.add); err != nil {
+		if all[i], err = scan(ctx, open, all[i], s.rules(), withoutKeys(s.bindLayout), s.add); err != nil {
 			return err
 		}
 		all[i].Records = s.records - prevRecords
@@ -139,9 +140,13 @@ func (s *splitter) readFiles(ctx context.Context, open Opener, all []File, numTr
 			s.Empty(all[i].Path)
 		}
 		s.reportText()
-		if i == numTraining-1 {
-			s.saveStatistics(ctx, all[:numTraining])
+		if i != numTraining-1 {
+			continue
 		}
+		if err := s.baselineSample.fetchKeys(ctx, open, all[:numTraining]); err != nil {
+			return err
+		}
+		s.saveStatistics(ctx, all[:numTraining])
 	}
 	return nil
 }
@@ -236,8 +241,15 @@ func (s *splitter) add(b *tabular.Block) error {
 			}
 		}
 	}
-	s.training.filter(b, first)
-	s.sampleBaseline(b)
+	s.selected = s.selected[:0]
+	b.Filter(func(row int) bool {
+		isSelected := s.training.contains(first + uint64(row))
+		if isSelected {
+			s.selected = append(s.selected, int(first)+row)
+		}
+		return isSelected
+	})
+	s.sampleBaseline(b, s.selected)
 	s.countTasks(b)
 	s.addTimes(b)
 	for _, class := range b.Classes {

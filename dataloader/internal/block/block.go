@@ -189,6 +189,80 @@ type Projection struct {
 // Append appends a record to dst. classes has the class of each of b.Labels, or is nil to omit the label.
 func (b *Block) Append(dst *tabular.Block, row int, p *Projection, classes []int32) error {
 	fields := b.rows[row*b.rowBytes:][:b.rowBytes]
+	if err := b.appendFields(dst, fields, p, classes); err != nil {
+		return err
+	}
+	if p.Counts {
+		return b.appendLists(dst, row, fields, p)
+	}
+	first := len(dst.Keys)
+	dst.Keys = slices.Grow(dst.Keys, len(p.Categories))[:first+len(p.Categories)]
+	keys := dst.Keys[first:]
+	for n, i := range p.Categories {
+		var isValid bool
+		if keys[n], isValid = b.categories[i].key(fields[b.categories[i].offset:]); !isValid {
+			return ErrInvalid
+		}
+	}
+	return nil
+}
+
+// AppendRows is Append for the records [first, end). It takes the keys one category at a time, which has no branch on the size of a cell.
+func (b *Block) AppendRows(dst *tabular.Block, first, end int, p *Projection, classes []int32) error {
+	for row := first; row < end; row++ {
+		fields := b.rows[row*b.rowBytes:][:b.rowBytes]
+		err := b.appendFields(dst, fields, p, classes)
+		if err == nil && p.Counts {
+			err = b.appendLists(dst, row, fields, p)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if p.Counts || first == end {
+		return nil
+	}
+	start, width := len(dst.Keys), len(p.Categories)
+	dst.Keys = slices.Grow(dst.Keys, (end-first)*width)[:start+(end-first)*width]
+	for n, i := range p.Categories {
+		cat := &b.categories[i]
+		if !cat.gather(dst.Keys[start+n:], width, b.rows[first*b.rowBytes+cat.offset:end*b.rowBytes], b.rowBytes) {
+			return ErrInvalid
+		}
+	}
+	return nil
+}
+
+// gather is key for cells that are rowBytes apart. It stores their keys width apart.
+func (cat *category) gather(keys []uint64, width int, cells []byte, rowBytes int) bool {
+	dictionary := cat.dictionary
+	switch cat.cellBytes {
+	case 1:
+		for to, from := 0, 0; to < len(keys); to, from = to+width, from+rowBytes {
+			at := 8 * int(cells[from])
+			if at+8 > len(dictionary) {
+				return false
+			}
+			keys[to] = binary.LittleEndian.Uint64(dictionary[at : at+8])
+		}
+	case 2:
+		for to, from := 0, 0; to < len(keys); to, from = to+width, from+rowBytes {
+			at := 8 * int(binary.LittleEndian.Uint16(cells[from:from+2]))
+			if at+8 > len(dictionary) {
+				return false
+			}
+			keys[to] = binary.LittleEndian.Uint64(dictionary[at : at+8])
+		}
+	default:
+		for to, from := 0, 0; to < len(keys); to, from = to+width, from+rowBytes {
+			keys[to] = binary.LittleEndian.Uint64(cells[from : from+8])
+		}
+	}
+	return true
+}
+
+// appendFields appends a record without its keys.
+func (b *Block) appendFields(dst *tabular.Block, fields []byte, p *Projection, classes []int32) error {
 	dst.Rows++
 	for _, i := range p.Numbers {
 		dst.Features = append(dst.Features, math.Float32frombits(binary.LittleEndian.Uint32(fields[4*i:])))
@@ -208,18 +282,6 @@ func (b *Block) Append(dst *tabular.Block, row int, p *Projection, classes []int
 	}
 	if p.Groups {
 		dst.Groups = append(dst.Groups, binary.LittleEndian.Uint64(fields[b.group:]))
-	}
-	if p.Counts {
-		return b.appendLists(dst, row, fields, p)
-	}
-	first := len(dst.Keys)
-	dst.Keys = slices.Grow(dst.Keys, len(p.Categories))[:first+len(p.Categories)]
-	keys := dst.Keys[first:]
-	for n, i := range p.Categories {
-		var isValid bool
-		if keys[n], isValid = b.categories[i].key(fields[b.categories[i].offset:]); !isValid {
-			return ErrInvalid
-		}
 	}
 	return nil
 }

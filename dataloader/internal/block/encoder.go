@@ -127,10 +127,7 @@ func (e *Encoder) addLists(b *tabular.Block, first, end int) {
 // Encode appends the block of the collected records to dst, and removes them. It also returns Block.Labels.
 func (e *Encoder) Encode(dst []byte) (content []byte, labels []string) {
 	labels = e.renumberLabels()
-	dst = appendCounts(dst, Format, e.records.Rows, len(labels))
-	for _, label := range labels {
-		dst = append(appendCounts(dst, len(label)), label...)
-	}
+	dst = appendHeader(dst, e.records.Rows, labels)
 	for i := range e.columns {
 		c := &e.columns[i]
 		e.Keys.addAll(i, c.keys, e.countUses(c))
@@ -150,6 +147,14 @@ func (e *Encoder) Encode(dst []byte) (content []byte, labels []string) {
 	dst = e.appendRows(dst)
 	e.reset()
 	return dst, labels
+}
+
+func appendHeader(dst []byte, rows int, labels []string) []byte {
+	dst = appendCounts(dst, Format, rows, len(labels))
+	for _, label := range labels {
+		dst = append(appendCounts(dst, len(label)), label...)
+	}
+	return dst
 }
 
 func appendCounts(dst []byte, counts ...int) []byte {

@@ -8,6 +8,8 @@ import (
 	"slices"
 
 	"github.com/cespare/xxhash/v2"
+
+	"github.com/weir-ml/weir/internal/kernel/raw"
 )
 
 // BlockRows is the number of records that are decoded together: enough to amortize the call, and few enough to stay in
@@ -26,14 +28,48 @@ type Block struct {
 
 	ListWeights []float32 // parallel to Keys; empty unless model.Keys.HasWeights
 	Times       []float64 // Rows × the number of elapsed times; see model.Keys.AppendTimes
+
+	// IsOutline means that Keys has a fingerprint for each record instead; see Layout.Needs.
+	IsOutline bool
+
+	encoded []byte // the buffer of Hash
 }
+
+// Need is what a reader requires of the keys of its records.
+type Need uint8
+
+// A reader that does not need the keys may receive blocks with IsOutline.
+const (
+	NeedsKeys         Need = iota
+	NeedsFingerprints      // only the results of Block.Fingerprints
+	NeedsNoKeys            // not even those
+)
 
 // Reset removes all records, and keeps the buffers.
 func (b *Block) Reset() {
 	*b = Block{
 		Features: b.Features[:0], Keys: b.Keys[:0], Counts: b.Counts[:0], Classes: b.Classes[:0], Weights: b.Weights[:0], Groups: b.Groups[:0],
-		ListWeights: b.ListWeights[:0], Times: b.Times[:0],
+		ListWeights: b.ListWeights[:0], Times: b.Times[:0], encoded: b.encoded,
 	}
+}
+
+// Fingerprints is Hash with one form of zero and of NaN, because tools differ in whether they keep the sign of a zero, and the bits of
+// a NaN. It rewrites the features.
+func (b *Block) Fingerprints(visit func(fingerprint uint64)) {
+	if b.IsOutline {
+		for _, fingerprint := range b.Keys {
+			visit(fingerprint)
+		}
+		return
+	}
+	for i, x := range b.Features {
+		if x == 0 {
+			b.Features[i] = 0
+		} else if x != x {
+			b.Features[i] = float32(math.NaN())
+		}
+	}
+	b.Hash(visit)
 }
 
 // Hash passes a hash of each record's features, keys and classes to visit. The hashes are stored, so they must not change.
@@ -46,7 +82,7 @@ func (b *Block) Hash(visit func(hash uint64)) {
 	numClasses := len(b.Classes) / b.Rows
 	numKeys := len(b.Keys) / b.Rows
 	numTimes := len(b.Times) / b.Rows
-	var encoded []byte
+	encoded := b.encoded
 	for row, keys := 0, b.Keys; row < b.Rows; row++ {
 		encoded = encoded[:0]
 		for _, x := range b.Features[row*width : (row+1)*width] {
@@ -64,12 +100,11 @@ func (b *Block) Hash(visit func(hash uint64)) {
 				numKeys += int(n)
 			}
 		}
-		for _, key := range keys[:numKeys] {
-			encoded = binary.LittleEndian.AppendUint64(encoded, key)
-		}
+		encoded = append(encoded, raw.Bytes(keys[:numKeys])...)
 		keys = keys[numKeys:]
 		visit(xxhash.Sum64(encoded))
 	}
+	b.encoded = encoded
 }
 
 // Filter removes, in place, the records for which keep returns false.

@@ -59,6 +59,7 @@ type Layout struct {
 	Definitions   []model.Category // the argument of BindCategories
 	Categories    *model.Keys
 	Keys          []uint64      // category keys of the last record
+	Needs         Need          // lets stored records be read without their keys
 	Deferred      *ColumnBatch  // see DeferCategories
 	caches        []*Cache      // for each categorical column; nil where parsing is as fast as a lookup
 	timeTerms     []*model.Term // for each categorical column, a term that reads it as times, or nil
