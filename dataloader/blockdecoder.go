@@ -323,11 +323,12 @@ func (d *lineDecoder) resume(ctx context.Context, chunks *csv.Chunks) error {
 	}
 	for _, hash := range earlier.Index.Blocks {
 		chunk, _, err := chunks.Next(d.BlockRecords)
-		if errors.Is(err, io.EOF) || (err == nil && hashOf(d.header, chunk) != hash) {
+		if errors.Is(err, io.EOF) || (err == nil && hashOf(d.header, chunk.String()) != hash) {
 			return errOtherProgress
 		} else if err != nil {
 			return err
 		}
+		chunks.Recycle(chunk)
 	}
 	d.progress = earlier
 	return nil
@@ -339,7 +340,7 @@ func (d *lineDecoder) decodeSome(ctx context.Context, chunks *csv.Chunks) (err e
 	blocks := make([]encodedBlock, progressBlocks)
 	first, count := len(d.Index.Blocks), 0
 	for ; count < progressBlocks; count++ {
-		var chunk string
+		var chunk csv.Chunk
 		var lines int
 		var parser *lineParser
 		if chunk, lines, err = chunks.Next(d.BlockRecords); err == nil {
@@ -352,13 +353,16 @@ func (d *lineDecoder) decodeSome(ctx context.Context, chunks *csv.Chunks) (err e
 		i := count
 		parsing.Go(func() error {
 			defer d.cache.threads.release()
-			hash := hashOf(d.header, chunk)
-			if err := parser.parse(chunk, lines); err != nil {
+			hash := hashOf(d.header, chunk.String())
+			if err := parser.parse(chunk.String(), lines); err != nil {
 				return err // The parser holds a part of the chunk, so it is not used again.
 			}
 			content, b, err := d.encode(parser.encoder, d.uploader.buffer())
 			if err != nil {
 				return err
+			}
+			if parser.columns != nil { // Any other parser compares the next fields with those of its last record.
+				chunks.Recycle(chunk)
 			}
 			d.idle <- parser
 			b.hash = hash

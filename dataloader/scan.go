@@ -79,6 +79,7 @@ type input struct {
 	file   Input
 	hash   hash.Hash // nil if the file will not be verified
 	bytes  int64
+	err    error  // of the first failed read; a buffered reader may drop it, so every later read repeats it
 	labels *input // the label file of an IDX image file
 
 	options     FileOptions
@@ -110,7 +111,13 @@ func (in *input) close() {
 
 // Read reads the raw bytes of the file. It hashes them if the input has a hash.
 func (in *input) Read(p []byte) (int, error) {
+	if in.err != nil {
+		return 0, in.err
+	}
 	n, err := in.file.Read(p)
+	if !errors.Is(err, io.EOF) {
+		in.err = err
+	}
 	if in.hash != nil {
 		in.hash.Write(p[:n])
 	}

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"fmt"
 	"io"
+	"unicode/utf8"
 
 	"golang.org/x/text/encoding/unicode"
 
@@ -15,9 +16,12 @@ import (
 
 // text returns the content of a text file as UTF-8.
 func (in *input) text(p payload) io.Reader {
-	buffered := bufio.NewReaderSize(p.content, tabular.BufferBytes)
-	if order, isUTF16 := unmarkedUTF16(p.head); isUTF16 { // Datasets before edition.MarkedUTF16 may have such files.
+	buffered := bufio.NewReaderSize(p.content, tabular.BufferBytes) // Larger reads bypass the buffer.
+	if order, isUTF16 := unmarkedUTF16(p.head); isUTF16 {           // Datasets before edition.MarkedUTF16 may have such files.
 		return unicode.UTF16(order, unicode.IgnoreBOM).NewDecoder().Reader(buffered)
+	}
+	if len(p.head) > 0 && p.head[0] < utf8.RuneSelf { // There is no byte order mark, and converting would copy the text twice.
+		return buffered
 	}
 	return textfile.NewReader(buffered)
 }

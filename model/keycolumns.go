@@ -1,6 +1,10 @@
 package model
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/weir-ml/weir/internal/kernel/random"
+)
 
 // ColumnValues holds a column of many records, for Keys without lists. Each distinct field is parsed once.
 type ColumnValues struct {
@@ -8,6 +12,22 @@ type ColumnValues struct {
 	Distinct []uint64
 	// Indexes has, for each record, the index of its field among the distinct ones.
 	Indexes []uint16
+}
+
+// AppendValues appends the Values that column i has for each of the fields. It does not retain them.
+func (k *Keys) AppendValues(dst []uint64, i int, fields []string) ([]uint64, error) {
+	b := &k.columns[i]
+	for _, field := range fields {
+		if value, isPlain := k.plainValue(b, field); isPlain {
+			dst = append(dst, value)
+			continue
+		}
+		if err := k.Set(i, field); err != nil {
+			return nil, err
+		}
+		dst, b.isSet = append(dst, b.values...), false
+	}
+	return dst, nil
 }
 
 // AppendColumn appends the keys of one category to dst. columns has an entry for each column of k. If the category reads one
@@ -22,6 +42,12 @@ func (k *Keys) AppendColumn(dst []uint64, category int, columns []ColumnValues) 
 			dst = append(dst, c.key())
 		}
 		return dst, nil
+	}
+	if len(k.columns[first].values) == 1 && len(c.terms) == 1 { // This is c.key without Restore.
+		for _, value := range columns[first].Distinct {
+			dst = append(dst, random.Murmur(c.salt^value))
+		}
+		return dst, columns[first].Indexes
 	}
 	for values := range slices.Chunk(columns[first].Distinct, len(k.columns[first].values)) {
 		k.Restore(first, values)

@@ -206,12 +206,7 @@ func (k *Keys) Set(i int, field string) error {
 	if b.isSet && field == b.field {
 		return nil // Data is often sorted by some column.
 	}
-	isPlain := b.isName && canonical.Is(field) && !hasExponent(field)
-	if isPlain && (k.markers.Ordinary(field) || !k.markers.Missing(field, b.isQuantity)) { // the common case
-		value := xxhash.Sum64String(field)
-		if b.spellings != nil {
-			b.spellings.seen.Add(value, field, field)
-		}
+	if value, isPlain := k.plainValue(b, field); isPlain {
 		b.values[0], b.field, b.isSet = value, field, true
 		return nil
 	}
@@ -240,6 +235,18 @@ func (k *Keys) Set(i int, field string) error {
 	}
 	b.field, b.isSet = field, true
 	return nil
+}
+
+// plainValue is the common case of Set: a column of names, and a field in its canonical spelling.
+func (k *Keys) plainValue(b *keyColumn, field string) (value uint64, isPlain bool) {
+	if !b.isName || !canonical.Is(field) || hasExponent(field) || (!k.markers.Ordinary(field) && k.markers.Missing(field, b.isQuantity)) {
+		return 0, false
+	}
+	value = xxhash.Sum64String(field)
+	if b.spellings != nil {
+		b.spellings.seen.AddCanonical(value, field)
+	}
+	return value, true
 }
 
 // countSpellings adds the values of a field to the column's Spellings.

@@ -170,8 +170,8 @@ type BlockReader struct {
 	done  bool
 }
 
-// Continue lets ReadBlock read on after the end, for a RecordReader that has received more text.
-func (r *BlockReader) Continue() { r.done = false }
+// Continue lets ReadBlock read on after the end, for a RecordReader that has received more text. The earlier text may be gone.
+func (r *BlockReader) Continue() { r.done, r.label = false, "" }
 
 // WrapError implements Reader.
 func (r *BlockReader) WrapError(column int, err error) error {

@@ -32,20 +32,42 @@ func (l *Layout) DeferCategories() *ColumnBatch {
 // Add adds a record. It retains the strings, but not the slice.
 func (b *ColumnBatch) Add(record []string) { addFields(b.fields, record) }
 
-// Decode decodes the records that were added since its last call. After an error, the batch must not be used.
-func (b *ColumnBatch) Decode() error {
+// Decode decodes the records that were added since its last call, and then retains none of their text. After an error, the
+// batch must not be used.
+func (b *ColumnBatch) Decode() (err error) {
 	for i := range b.fields {
 		fields, c := &b.fields[i], &b.columns[i]
-		c.Distinct, c.Indexes = c.Distinct[:0], sparse.Resize(c.Indexes, len(fields.words))
-		for _, field := range b.distinct.find(fields, c.Indexes) {
-			if err := b.layout.SetCategoryCached(i, field); err != nil {
-				return err
-			}
-			c.Distinct = append(c.Distinct, b.layout.Categories.Values(i)...)
+		c.Indexes = sparse.Resize(c.Indexes, len(fields.words))
+		if c.Distinct, err = b.layout.appendValues(c.Distinct[:0], i, b.distinct.find(fields, c.Indexes)); err != nil {
+			return err
 		}
 		fields.reset()
 	}
 	return nil
+}
+
+// appendValues is SetCategoryCached for several fields, and appends the values of each. It does not retain the fields.
+func (l *Layout) appendValues(dst []uint64, i int, fields []string) ([]uint64, error) {
+	cache := l.caches[i]
+	if cache == nil {
+		for _, field := range fields {
+			l.addTraits(i, field)
+		}
+		return l.Categories.AppendValues(dst, i, fields)
+	}
+	for n, field := range fields {
+		key, text := keyOf(field)
+		values, isFound := cache.Find(key, text)
+		if !isFound {
+			l.addTraits(i, field)
+			if _, err := l.Categories.AppendValues(values[:0], i, fields[n:n+1]); err != nil {
+				return nil, err
+			}
+			cache.Store(key, text)
+		}
+		dst = append(dst, values...)
+	}
+	return dst, nil
 }
 
 // AppendKeys appends the keys of a category in the decoded records; see model.Keys.AppendColumn. The indexes are valid until the

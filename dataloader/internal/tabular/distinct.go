@@ -3,6 +3,7 @@ package tabular
 import (
 	"encoding/binary"
 	"math/bits"
+	"unsafe"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -55,7 +56,7 @@ type distinctFields struct {
 }
 
 // find returns the distinct fields of a list, in the order of their first records. It stores the index of each record's field among
-// them in indexes. The slice is valid until the next call; its strings remain valid.
+// them in indexes. The slice and its strings are valid until the next call.
 func (d *distinctFields) find(l *fieldList, indexes []uint16) []string {
 	clear(d.texts) // See fieldList.reset.
 	width := bits.Len(uint(len(l.words))) + 1
@@ -81,7 +82,7 @@ func (d *distinctFields) find(l *fieldList, indexes []uint16) []string {
 			}
 		}
 	}
-	short := string(raw.Bytes(words[:next]))
+	short := unsafe.String(unsafe.SliceData(raw.Bytes(words)), 8*int(next))
 	for number := 1; number < int(next); number++ {
 		if word := words[number]; word < hashedBit {
 			texts[number] = short[8*number:][:(bits.Len64(word)+7)/8]

@@ -102,13 +102,17 @@ func (l *Layout) MaskSentinels(numbers []float32) int {
 
 // SetCategory passes the field of categorical column i to the categories.
 func (l *Layout) SetCategory(i int, field string) error {
+	l.addTraits(i, field)
+	return l.Categories.Set(i, field)
+}
+
+func (l *Layout) addTraits(i int, field string) {
 	if l.Traits != nil {
 		l.Traits[i].add(field, &l.Markers)
 		if term := l.timeTerms[i]; term != nil {
 			l.Traits[i].addTime(field, term.Order)
 		}
 	}
-	return l.Categories.Set(i, field)
 }
 
 // NoteOffset records that the times of categorical column i are in a zone other than UTC, although their text has no offset.

@@ -47,12 +47,27 @@ const MaxVocabulary = 4096
 
 // Add records one spelling of a value, given the value's hash and canonical form.
 func (s *Detector) Add(hash uint64, text, canonical string) {
-	if hash&(1<<s.sampleBits-1) != 0 {
-		return
-	}
-	if s.hasOthers || text != canonical {
+	if text == canonical {
+		s.AddCanonical(hash, text)
+	} else if s.samples(hash) {
 		s.flush()
-		s.add(hash, text, canonical)
+		s.add(hash, text, canonical, strings.Clone)
+	}
+}
+
+// AddCanonical is Add for a value in its canonical form.
+func (s *Detector) AddCanonical(hash uint64, text string) {
+	if s.samples(hash) {
+		s.addSampled(hash, text)
+	}
+}
+
+func (s *Detector) samples(hash uint64) bool { return hash&(1<<s.sampleBits-1) == 0 }
+
+func (s *Detector) addSampled(hash uint64, text string) {
+	if s.hasOthers {
+		s.flush()
+		s.add(hash, text, text, strings.Clone)
 		return
 	}
 	p := &s.pending
@@ -75,16 +90,19 @@ func (s *Detector) flush() {
 	for i, end := range p.ends {
 		if slots[i] == sparse.NoSlot {
 			text := string(p.texts[start:end])
-			s.add(p.hashes[i], text, text)
+			s.add(p.hashes[i], text, text, shared)
 		}
 		start = end
 	}
 	p.hashes, p.texts, p.ends = p.hashes[:0], p.texts[:0], p.ends[:0]
 }
 
-// add is Add when no value is pending.
-func (s *Detector) add(hash uint64, text, canonical string) {
-	if hash&(1<<s.sampleBits-1) != 0 {
+// shared is the argument of add for strings that are no part of a larger text.
+func shared(text string) string { return text }
+
+// add is Add when no value is pending. keep returns a string that the Detector may retain.
+func (s *Detector) add(hash uint64, text, canonical string, keep func(string) string) {
+	if !s.samples(hash) {
 		return
 	}
 	index := s.indices.Find(hash)
@@ -92,15 +110,15 @@ func (s *Detector) add(hash uint64, text, canonical string) {
 	switch {
 	case index < 0 && len(s.values) == MaxVocabulary:
 		s.downsample()
-		s.add(hash, text, canonical)
+		s.add(hash, text, canonical, keep)
 		return
 	case index < 0:
 		first := ""
 		if text != canonical {
-			first = strings.Clone(text)
+			first = keep(text)
 		}
 		s.indices.Insert(hash)
-		s.values = append(s.values, spellingEntry{hash: hash, text: first, canonical: strings.Clone(canonical)})
+		s.values = append(s.values, spellingEntry{hash: hash, text: first, canonical: keep(canonical)})
 		return
 	}
 	v := &s.values[index]
@@ -122,7 +140,7 @@ func (s *Detector) downsample() {
 	s.indices.Clear()
 	s.values, s.numAmbiguous = all[:0], 0
 	for _, v := range all {
-		if v.hash&(1<<s.sampleBits-1) != 0 {
+		if !s.samples(v.hash) {
 			continue
 		}
 		s.indices.Insert(v.hash)
@@ -161,9 +179,14 @@ func (s *Detector) Merge(other *Detector) {
 	for s.sampleBits < other.sampleBits {
 		s.downsample()
 	}
+	s.indices.Reserve(len(other.values))
+	s.values = slices.Grow(s.values, max(len(other.values)-len(s.values), 0))
 	for _, v := range other.values {
-		s.add(v.hash, cmp.Or(v.text, v.canonical), v.canonical)
-		if index := s.indices.Find(v.hash); v.ambiguous && index >= 0 && !s.values[index].ambiguous {
+		s.add(v.hash, cmp.Or(v.text, v.canonical), v.canonical, shared)
+		if !v.ambiguous {
+			continue
+		}
+		if index := s.indices.Find(v.hash); index >= 0 && !s.values[index].ambiguous {
 			s.values[index].ambiguous = true
 			s.numAmbiguous++
 		}
@@ -185,10 +208,10 @@ type stored struct {
 // MarshalBinary implements encoding.BinaryMarshaler.
 func (s *Detector) MarshalBinary() ([]byte, error) {
 	s.flush()
-	all := stored{SampleBits: s.sampleBits, Example: s.example}
-	for _, v := range s.values {
-		all.Hashes, all.Ambiguous = append(all.Hashes, v.hash), append(all.Ambiguous, v.ambiguous)
-		all.Texts, all.Canonical = append(all.Texts, v.text), append(all.Canonical, v.canonical)
+	n := len(s.values)
+	all := stored{make([]uint64, n), make([]string, n), make([]string, n), make([]bool, n), s.sampleBits, s.example}
+	for i, v := range s.values {
+		all.Hashes[i], all.Texts[i], all.Canonical[i], all.Ambiguous[i] = v.hash, v.text, v.canonical, v.ambiguous
 	}
 	var encoded bytes.Buffer
 	err := gob.NewEncoder(&encoded).Encode(all)

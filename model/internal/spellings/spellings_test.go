@@ -21,7 +21,7 @@ func TestPendingValuesChangeNothing(t *testing.T) {
 				text += ".0"
 			}
 			batched.Add(hash, text, canonical)
-			single.add(hash, text, canonical)
+			single.add(hash, text, canonical, shared)
 		}
 		var merged Detector
 		if seed%2 == 0 {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"sync"
 	"unicode/utf8"
 	"unsafe"
 
@@ -21,6 +22,7 @@ type Chunks struct {
 	pending  []byte // read, but in no chunk yet
 	isAtEnd  bool
 	lastSize int
+	recycled sync.Pool // holds *Chunk values
 }
 
 // ErrIrregular reports text that must be read by a single reader.
@@ -45,8 +47,8 @@ const (
 
 // Next returns the next chunk with its number of lines that are not empty, which is limit unless the chunk is the last. After
 // that, it returns io.EOF.
-func (c *Chunks) Next(limit int) (chunk string, lines int, err error) {
-	text, end := append(make([]byte, 0, c.lastSize+c.lastSize/16+2*readBytes), c.pending...), 0
+func (c *Chunks) Next(limit int) (chunk Chunk, lines int, err error) {
+	text, end := append(c.buffer(), c.pending...), 0
 	for lines < limit {
 		length := bytes.IndexByte(text[end:], '\n') + 1
 		if length == 0 && c.isAtEnd {
@@ -56,11 +58,11 @@ func (c *Chunks) Next(limit int) (chunk string, lines int, err error) {
 			}
 		}
 		if length >= tabular.MaxRecordBytes || len(text) > maxChunkBytes {
-			return "", 0, ErrIrregular
+			return nil, 0, ErrIrregular
 		}
 		if length == 0 {
 			if text, err = c.readMore(text); err != nil {
-				return "", 0, err
+				return nil, 0, err
 			}
 			continue
 		}
@@ -70,10 +72,26 @@ func (c *Chunks) Next(limit int) (chunk string, lines int, err error) {
 		end += length
 	}
 	if lines == 0 {
-		return "", 0, io.EOF
+		return nil, 0, io.EOF
 	}
-	c.pending, c.lastSize = text[end:], end
-	return unsafe.String(unsafe.SliceData(text), end), lines, nil // Nothing writes to text again.
+	c.pending, c.lastSize = append(c.pending[:0], text[end:]...), end
+	return text[:end], lines, nil
+}
+
+// Chunk is the text of some lines.
+type Chunk []byte
+
+// String returns the text without copying it.
+func (c Chunk) String() string { return unsafe.String(unsafe.SliceData(c), len(c)) }
+
+// Recycle lets Next overwrite a chunk, so no part of its String may be used again. It is safe for concurrent use.
+func (c *Chunks) Recycle(chunk Chunk) { c.recycled.Put(&chunk) }
+
+func (c *Chunks) buffer() []byte {
+	if chunk, ok := c.recycled.Get().(*Chunk); ok {
+		return (*chunk)[:0]
+	}
+	return make([]byte, 0, c.lastSize+c.lastSize/16+2*readBytes)
 }
 
 func (c *Chunks) readMore(text []byte) ([]byte, error) {
