@@ -128,6 +128,11 @@ func (f *decodedFile) store(ctx context.Context, open Opener, decode fileDecoder
 		if err := cmp.Or(u.save(ctx, f.dir+summaryObject, p.Summary), u.save(ctx, f.dir+keysObject, &p.Keys)); err != nil {
 			return err
 		}
+		if sample := f.file.sample; sample != nil && sample.isVerified.Load() {
+			if err := u.save(ctx, sample.key, sample.value); err != nil {
+				return err
+			}
+		}
 		return u.saveLast(ctx, f.dir+indexObject, &p.Index)
 	})
 	return p, err

@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/weir-ml/weir/internal/wait/readahead"
 )
 
 // attachBlocks returns the files of a split with their cache, if they are large enough (D22). It then determines the features
@@ -119,14 +121,13 @@ func FindBacklog(ctx context.Context, open Opener, d Description) (_ *Backlog, e
 		return nil, err
 	}
 	b := &Backlog{open: open, files: s.files, isNew: make([]bool, len(s.files))}
-	for i, f := range b.files {
-		if f.cached == nil {
-			continue
+	return b, readahead.Each(ctx, len(b.files), readahead.AtMost(0), func(ctx context.Context, i int) error {
+		if f := b.files[i]; f.cached != nil {
+			exists, _ := d.Blocks.Store.Touch(ctx, f.cached.decodings[0].dir+indexObject) // The decoder meets the error again.
+			b.isNew[i] = !exists
 		}
-		exists, _ := d.Blocks.Store.Touch(ctx, f.cached.decodings[0].dir+indexObject) // The decoder meets the error again.
-		b.isNew[i] = !exists
-	}
-	return b, nil
+		return nil
+	})
 }
 
 // Size returns the number of files and of their bytes.

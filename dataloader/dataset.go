@@ -113,6 +113,7 @@ type File struct {
 	Options *FileOptions `json:"options,omitempty"`
 
 	cached *cachedFile // see Dataset.WithBlocks
+	sample *newSample  // see Preparation.Blocks
 }
 
 // isSkipped reports whether none of the file's records are read.

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash"
 	"io"
 	"reflect"
 	"slices"
@@ -35,6 +36,8 @@ type Preparation struct {
 	Inputs  []string
 	// Edition selects the rules. The default is the newest edition.
 	Edition edition.Edition
+	// Blocks, if not nil, has the samples of the files that earlier splits have decoded.
+	Blocks *BlockCache `json:"-"`
 }
 
 func (p Preparation) edition() edition.Edition { return cmp.Or(p.Edition, edition.Newest) }
@@ -75,6 +78,7 @@ func (p Preparation) PrepareWithHeader(ctx context.Context, open Opener, files [
 	}
 	var evidence dialect.Evidence
 	budget := searchBytes
+	keys, stored := loadSamples(ctx, p.Blocks, files, settings)
 	for i, f := range files {
 		if f, err = settings[i].withFormat(f); err != nil {
 			return nil, nil, nil, err
@@ -83,7 +87,7 @@ func (p Preparation) PrepareWithHeader(ctx context.Context, open Opener, files [
 		if evidence == (dialect.Evidence{}) && p.decimalMark() == 0 {
 			samples[i].budget = &budget
 		}
-		if err := samples[i].read(ctx, open, f, len(files) > 1); err != nil {
+		if files[i].sample, err = samples[i].readOrRestore(ctx, open, f, len(files) > 1, keys[i], stored[i]); err != nil {
 			return nil, nil, nil, err
 		}
 		samples[i].hideOutsideSchema()
@@ -116,9 +120,14 @@ func (p Preparation) PrepareWithHeader(ctx context.Context, open Opener, files [
 type noteLog struct{ formats, notes []string }
 
 func (l *noteLog) add(format string, args ...any) {
-	if !slices.Contains(l.formats, format) {
-		l.formats = append(l.formats, format)
-		l.notes = append(l.notes, fmt.Sprintf(format, args...))
+	l.addAll([]string{format}, []string{fmt.Sprintf(format, args...)})
+}
+
+func (l *noteLog) addAll(formats, notes []string) {
+	for i, format := range formats {
+		if !slices.Contains(l.formats, format) {
+			l.formats, l.notes = append(l.formats, format), append(l.notes, notes[i])
+		}
 	}
 }
 
@@ -136,6 +145,9 @@ type fileSample struct {
 	budget     *int // bytes that searchMark may still read in this table; nil if the decimal mark is known
 
 	mayHaveTotals bool // see mayEndInTotals
+
+	hash  hash.Hash64 // if not nil, receives the bytes that read reads
+	input *input      // that read has read, if there is a hash
 }
 
 func (s *fileSample) isList(column int) bool {
@@ -161,6 +173,9 @@ func (s *fileSample) read(ctx context.Context, open Opener, f File, hasSiblings 
 		}
 		defer in.close()
 		in.hash = nil
+		if s.hash != nil {
+			in.hash, s.input = s.hash, in
+		}
 		r, err := in.newReader()
 		if r == nil {
 			return err

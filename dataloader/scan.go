@@ -11,6 +11,8 @@ import (
 	"hash"
 	"io"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/weir-ml/weir/dataloader/internal/format/parquet"
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
 )
@@ -83,8 +85,9 @@ type input struct {
 	labels *input // the label file of an IDX image file
 
 	options     FileOptions
-	sample      *fileSample // if not nil, infers the options while the file is opened
-	innerFormat string      // format of the table inside a ZIP archive, once it is open
+	sample      *fileSample  // if not nil, infers the options while the file is opened
+	check       *sampleCheck // nil unless the file has a newSample
+	innerFormat string       // format of the table inside a ZIP archive, once it is open
 }
 
 // openInput opens a file, and its label file if it has one. The caller must call close.
@@ -94,6 +97,9 @@ func openInput(ctx context.Context, open Opener, f File, rules tabular.Rules) (*
 		return nil, err
 	}
 	in := &input{path: f.Path, Rules: rules, file: file, hash: sha256.New(), options: f.options()}
+	if f.sample != nil {
+		in.check = &sampleCheck{f.sample, xxhash.New()}
+	}
 	if f.Labels != nil {
 		if in.labels, err = openInput(ctx, open, *f.Labels, rules); err != nil {
 			return nil, errors.Join(err, file.Close())
@@ -121,6 +127,7 @@ func (in *input) Read(p []byte) (int, error) {
 	if in.hash != nil {
 		in.hash.Write(p[:n])
 	}
+	in.check.add(p[:n], in.bytes)
 	in.bytes += int64(n)
 	return n, err
 }
@@ -247,6 +254,7 @@ func (in *input) verify(f File) (File, error) {
 		return File{}, fmt.Errorf("%s changed during the run: its SHA-256 was %.12s… and is now %.12s…; submit the run again",
 			f.Path, f.SHA256, read.SHA256)
 	}
+	in.check.finish()
 	if in.labels != nil {
 		labels, err := in.labels.verify(*f.Labels)
 		if err != nil {

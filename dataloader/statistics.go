@@ -6,6 +6,7 @@ import (
 	"maps"
 
 	"github.com/weir-ml/weir/dataloader/internal/tabular"
+	"github.com/weir-ml/weir/internal/wait/readahead"
 	"github.com/weir-ml/weir/model/drift"
 )
 
@@ -121,6 +122,12 @@ var errNoIndex = errors.New("a file has no index")
 
 // completeFiles has the effects that reading the files has, except on the statistics.
 func (s *splitter) completeFiles(ctx context.Context, open Opener, files []File) error {
+	if err := readahead.Each(ctx, len(files), readahead.AtMost(0), func(ctx context.Context, i int) error {
+		_, err := files[i].cached.decodings[0].open(ctx, open, false)
+		return err
+	}); err != nil {
+		return err
+	}
 	indexes := make([]*fileIndex, len(files))
 	for i, f := range files {
 		var err error

@@ -1,7 +1,6 @@
 package source
 
 import (
-	"archive/tar"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -11,7 +10,6 @@ import (
 	"io/fs"
 	"os"
 	"path"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -68,12 +66,6 @@ type Files struct {
 
 	mu       sync.Mutex                 // guards archives
 	archives map[string][]archiveMember // index of each directory archive, by digest
-}
-
-// archiveMember locates a file in the tar archive of a directory.
-type archiveMember struct {
-	name          string
-	offset, bytes int64
 }
 
 // New returns the Files of a step: the inputs submitted with its run, and the step outputs in store.
@@ -165,15 +157,10 @@ func InPlace(file *weirv1.InputFile) bool { return Access{}.InPlace(file) }
 // openStored opens "DIGEST/NAME" or "DIGEST/DIR/NAME".
 func (f *Files) openStored(ctx context.Context, name string) (dataloader.Input, error) {
 	digest, name, _ := strings.Cut(name, "/")
-	reader := f.lastOpened.Load()
-	if reader == nil || reader.Digest() != digest {
-		var err error
-		if reader, err = cas.New(f.store).Open(ctx, digest); err != nil {
-			return nil, fmt.Errorf("read step output %s: %w", name, err)
-		}
-		f.lastOpened.Store(reader)
+	reader, err := f.openObject(ctx, digest)
+	if err != nil {
+		return nil, fmt.Errorf("read step output %s: %w", name, err)
 	}
-	reader = reader.Clone(ctx)
 	_, member, inDir := strings.Cut(name, "/")
 	if !inDir {
 		return reader, nil
@@ -182,49 +169,27 @@ func (f *Files) openStored(ctx context.Context, name string) (dataloader.Input, 
 	if err != nil {
 		return nil, err
 	}
-	if i, ok := slices.BinarySearchFunc(members, member, func(m archiveMember, name string) int { return strings.Compare(m.name, name) }); ok {
-		return memberFile{io.NewSectionReader(reader, members[i].offset, members[i].bytes)}, nil
+	if i, ok := findMember(members, member); ok {
+		return memberFile{io.NewSectionReader(reader, members[i].Offset, members[i].Bytes)}, nil
 	}
 	return nil, &fs.PathError{Op: "open", Path: name, Err: fs.ErrNotExist}
+}
+
+// openObject opens a stored file or archive.
+func (f *Files) openObject(ctx context.Context, digest string) (reader *cas.Reader, err error) {
+	reader = f.lastOpened.Load()
+	if reader == nil || reader.Digest() != digest {
+		if reader, err = cas.New(f.store).Open(ctx, digest); err != nil {
+			return nil, err
+		}
+		f.lastOpened.Store(reader)
+	}
+	return reader.Clone(ctx), nil
 }
 
 type memberFile struct{ *io.SectionReader }
 
 func (memberFile) Close() error { return nil }
-
-// members returns the files of a directory output, sorted by name.
-func (f *Files) members(ctx context.Context, digest string) ([]archiveMember, error) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if members, ok := f.archives[digest]; ok {
-		return members, nil
-	}
-	reader, err := cas.New(f.store).Open(ctx, digest)
-	if err != nil {
-		return nil, err
-	}
-	members := []archiveMember{}
-	for archive := tar.NewReader(reader); ; { // The tar reader seeks past file contents.
-		header, err := archive.Next()
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		if err != nil {
-			return nil, fmt.Errorf("read a directory archive: %w", err)
-		}
-		if header.Typeflag != tar.TypeReg {
-			continue
-		}
-		offset, err := reader.Seek(0, io.SeekCurrent)
-		if err != nil {
-			return nil, err
-		}
-		members = append(members, archiveMember{path.Clean(header.Name), offset, header.Size})
-	}
-	slices.SortStableFunc(members, func(a, b archiveMember) int { return strings.Compare(a.name, b.name) })
-	f.archives[digest] = members
-	return members, nil
-}
 
 // Find is like the function Find, but also resolves step outputs.
 func (f *Files) Find(ctx context.Context, name string) ([]string, error) {
@@ -255,7 +220,7 @@ func (f *Files) list(ctx context.Context, name string, which selection) (Listing
 	root := storedScheme + digest + "/" + dir
 	all := make([]*weirv1.InputFile, len(members))
 	for i, m := range members {
-		all[i] = &weirv1.InputFile{Path: root + "/" + m.name}
+		all[i] = &weirv1.InputFile{Path: root + "/" + m.Name}
 	}
 	l := lister{open: f.Open, which: which, tree: func(dir string) (directory.Tree, error) {
 		_, _, byDir := groupByDirectory(dir, pathsOf(Select(dir, all)))
@@ -265,8 +230,8 @@ func (f *Files) list(ctx context.Context, name string, which selection) (Listing
 	name = path.Join(root, inner)
 	var paths []string
 	for _, m := range members {
-		if matches, err := path.Match(inner, m.name); inner != "." && (m.name == inner || (err == nil && matches)) {
-			paths = append(paths, root+"/"+m.name)
+		if matches, err := path.Match(inner, m.Name); inner != "." && (m.Name == inner || (err == nil && matches)) {
+			paths = append(paths, root+"/"+m.Name)
 		}
 	}
 	if paths == nil {

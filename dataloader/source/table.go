@@ -54,8 +54,12 @@ func (f *Files) Table(ctx context.Context, e edition.Edition, p dataloader.Prepa
 func (f *Files) table(ctx context.Context, e edition.Edition, which selection, p dataloader.Preparation, names []string) (t Table, err error) {
 	t.Header, t.edition = p.Header, e
 	for _, name := range names {
-		first := len(t.Files)
-		if err := f.addFiles(ctx, &t, name, which); err != nil {
+		first, archive := len(t.Files), f.recallArchive(ctx, p.Blocks, name)
+		err := f.addFiles(ctx, &t, name, which)
+		if err == nil && archive != nil {
+			err = archive.identify(ctx, t.Files[first:])
+		}
+		if err != nil {
 			return Table{}, err
 		}
 		if len(t.Files) == first && len(Select(name, f.submitted)) > 0 {

@@ -97,27 +97,27 @@ func isDigits(text string) bool {
 	return text != ""
 }
 
-// Column collects evidence of how a column writes numbers.
+// Column collects evidence of how a column writes numbers. Its fields are exported so that it can be stored.
 type Column struct {
 	// Separator is the file's field separator.
 	Separator byte
 
-	values, other      int
-	numComma, numPoint int  // values that are numbers with only this decimal mark
-	isList             bool // A value is a list such as 1,2,3.
-	grouped            bool // A value with a decimal point has thousands separators.
+	Values, Other      int
+	NumComma, NumPoint int  // values that are numbers with only this decimal mark
+	IsList             bool // A value is a list such as 1,2,3.
+	Grouped            bool // A value with a decimal point has thousands separators.
 	// The first values of the forms 1,234 and 1.234, whose meaning depends on the decimal mark, and of the form 1 234.
-	eitherComma, eitherPoint, spaced string
-	length                           int // common length of all values, or -1 if they differ
+	EitherComma, EitherPoint, Spaced string
+	Length                           int // common length of all values, or -1 if they differ
 }
 
 // Add adds a value, which must be trimmed and not missing.
 func (c *Column) Add(text string) {
-	c.values++
-	if c.values == 1 {
-		c.length = len(text)
-	} else if c.length != len(text) {
-		c.length = -1
+	c.Values++
+	if c.Values == 1 {
+		c.Length = len(text)
+	} else if c.Length != len(text) {
+		c.Length = -1
 	}
 	withPoint, pointOK := normalize(text, '.')
 	withComma, commaOK := normalize(text, ',')
@@ -128,21 +128,21 @@ func (c *Column) Add(text string) {
 	}
 	switch {
 	case commaOK && !pointOK && strings.Count(text, ".") == 3 && !strings.Contains(text, ","): // most likely an IP address
-		c.other++
+		c.Other++
 	case commaOK && !pointOK:
-		c.numComma++
+		c.NumComma++
 	case pointOK && !commaOK:
-		c.numPoint++
-		c.grouped = c.grouped || strings.ContainsAny(strings.TrimRight(text, "% "), ","+neutralSeparators)
+		c.NumPoint++
+		c.Grouped = c.Grouped || strings.ContainsAny(strings.TrimRight(text, "% "), ","+neutralSeparators)
 	case !pointOK:
-		c.other++
-		c.isList = c.isList || (strings.Count(text, ",") > 1 && isDigits(strings.ReplaceAll(text, ",", "")))
+		c.Other++
+		c.IsList = c.IsList || (strings.Count(text, ",") > 1 && isDigits(strings.ReplaceAll(text, ",", "")))
 	case withPoint != withComma && strings.Contains(text, ","):
-		setExample(&c.eitherComma)
+		setExample(&c.EitherComma)
 	case withPoint != withComma:
-		setExample(&c.eitherPoint)
+		setExample(&c.EitherPoint)
 	case strings.ContainsAny(strings.TrimRight(text, "% "), neutralSeparators):
-		setExample(&c.spaced)
+		setExample(&c.Spaced)
 	}
 }
 
@@ -153,8 +153,8 @@ const valuesPerException = 10
 // in those files a column with decimal commas needs only a majority of numbers: the other values are typically a word for
 // "unknown".
 func (c *Column) isNumeric() bool {
-	isExpected := c.Separator == ';' && c.numComma > 0 && c.numPoint == 0
-	return !c.isList && (c.other*valuesPerException <= c.values || (isExpected && 2*c.other < c.values))
+	isExpected := c.Separator == ';' && c.NumComma > 0 && c.NumPoint == 0
+	return !c.IsList && (c.Other*valuesPerException <= c.Values || (isExpected && 2*c.Other < c.Values))
 }
 
 // mark returns the decimal mark that the column's values determine, or 0.
@@ -162,9 +162,9 @@ func (c *Column) mark() byte {
 	switch {
 	case !c.isNumeric():
 		return 0
-	case c.numComma > 0 && c.numPoint*valuesPerException <= c.numComma:
+	case c.NumComma > 0 && c.NumPoint*valuesPerException <= c.NumComma:
 		return ','
-	case c.numPoint > 0 && c.numComma*valuesPerException <= c.numPoint:
+	case c.NumPoint > 0 && c.NumComma*valuesPerException <= c.NumPoint:
 		return '.'
 	}
 	return 0
@@ -178,7 +178,7 @@ func (e *Evidence) Add(columns []Column) {
 	for i := range columns {
 		mark := columns[i].mark()
 		e.comma, e.point = e.comma || mark == ',', e.point || mark == '.'
-		e.grouped = e.grouped || (mark == '.' && (columns[i].grouped || columns[i].eitherComma != ""))
+		e.grouped = e.grouped || (mark == '.' && (columns[i].Grouped || columns[i].EitherComma != ""))
 	}
 }
 
@@ -195,7 +195,7 @@ type Decision struct {
 // Given returns the decision for a decimal mark that the user has set. String columns, and columns that contradict the
 // mark, are left unchanged.
 func (c *Column) Given(mark byte) Decision {
-	if c.isList || 2*c.other > c.values || (c.mark() != 0 && c.mark() != mark) {
+	if c.IsList || 2*c.Other > c.Values || (c.mark() != 0 && c.mark() != mark) {
 		return Decision{}
 	}
 	return Decision{Mark: mark}
@@ -204,29 +204,29 @@ func (c *Column) Given(mark byte) Decision {
 // Infer returns the decision that follows from the column's values, or else from the other columns if they are
 // unanimous.
 func (c *Column) Infer(others Evidence) Decision {
-	if !c.isNumeric() || c.values == 0 {
+	if !c.isNumeric() || c.Values == 0 {
 		return Decision{}
 	}
 	mark := c.mark()
 	switch {
 	case mark != 0:
-	case c.numComma > 0: // Both marks are common, so the values with a comma fail as numbers.
+	case c.NumComma > 0: // Both marks are common, so the values with a comma fail as numbers.
 		return Decision{}
-	case c.spaced != "" && c.length > 0: // Phone numbers and other codes have a fixed length.
-		return Decision{Ambiguous: c.spaced}
+	case c.Spaced != "" && c.Length > 0: // Phone numbers and other codes have a fixed length.
+		return Decision{Ambiguous: c.Spaced}
 	case others.point && !others.comma:
 		mark = '.'
-	case others.comma && !others.point && (c.Separator != ',' || c.eitherPoint == ""):
+	case others.comma && !others.point && (c.Separator != ',' || c.EitherPoint == ""):
 		mark = ','
-	case c.eitherComma != "":
-		return Decision{Ambiguous: c.eitherComma}
-	case c.eitherPoint != "" && (others.comma || c.Separator != ','):
-		return Decision{Ambiguous: c.eitherPoint}
-	case c.spaced != "":
+	case c.EitherComma != "":
+		return Decision{Ambiguous: c.EitherComma}
+	case c.EitherPoint != "" && (others.comma || c.Separator != ','):
+		return Decision{Ambiguous: c.EitherPoint}
+	case c.Spaced != "":
 		mark = '.'
 	}
-	dropsSeparators := c.spaced != "" || (mark == '.' && c.grouped) || (mark == ',' && c.eitherPoint != "")
-	convertsCommas := c.eitherComma != "" || (mark == ',' && c.numComma > 0)
+	dropsSeparators := c.Spaced != "" || (mark == '.' && c.Grouped) || (mark == ',' && c.EitherPoint != "")
+	convertsCommas := c.EitherComma != "" || (mark == ',' && c.NumComma > 0)
 	changes := dropsSeparators || convertsCommas
 	if mark == '.' && !changes && !others.grouped { // An ordinary file needs no conversion.
 		return Decision{}

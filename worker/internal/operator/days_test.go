@@ -3,8 +3,10 @@ package operator_test
 import (
 	"context"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -26,7 +28,7 @@ type meteredStore struct {
 	latency time.Duration
 
 	mu                       sync.Mutex // guards the following fields
-	bytes                    int
+	bytes, chunkReads        int
 	requests, inFlight, peak int
 }
 
@@ -48,6 +50,9 @@ func (s *meteredStore) Get(ctx context.Context, key string, limit int64) ([]byte
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.bytes += len(content)
+	if strings.HasPrefix(key, cas.Prefix) && len(content) > 64<<10 {
+		s.chunkReads++
+	}
 	return content, err
 }
 
@@ -71,14 +76,12 @@ func directoryStore(t testing.TB) blob.Store {
 	return store
 }
 
-// splitClicks splits logs of writeClicks. It uses blocks if threads is not 0.
+// splitClicks splits logs of writeClicks. It uses blocks, however small they are.
 func splitClicks(t testing.TB, store blob.Store, config workflow.SplitConfig, threads int, files ...*weirv1.InputFile) map[string]any {
 	t.Helper()
 	step := newStep(t, store, withClickColumns(config), files...)
 	step.Spec.Edition, step.Files = uint32(edition.Newest), source.New(store, files)
-	if threads > 0 {
-		step.Blocks = &dataloader.BlockCache{Store: cache.BlocksIn(store, "decoded/", slog.Default()), Threads: threads}
-	}
+	step.Blocks = &dataloader.BlockCache{Store: cache.BlocksIn(store, "decoded/", slog.Default()), Threads: threads}
 	outputs, err := operator.Split(t.Context(), step)
 	if err != nil {
 		t.Fatal(err)
@@ -116,9 +119,38 @@ func dailySplit(dataset cas.File) workflow.SplitConfig {
 	return workflow.SplitConfig{Data: dataset.Path(), Holdout: 0.1, Downsample: map[string]float64{"0": 0.25}}
 }
 
+// D27: a day reads nothing of the files of earlier days, and notices a corrected one.
+func TestDayReadsNoEarlierFile(t *testing.T) {
+	const records = 6000 // Three files fill a chunk.
+	store, dataset := directoryStore(t), cas.File{}
+	for day := range 14 {
+		dataset = putDay(t, store, dataset, day, uint64(day), records)
+	}
+	splitClicks(t, store, dailySplit(dataset), 2)
+	dataset = putDay(t, store, dataset, 14, 14, records)
+	metered := &meteredStore{Store: store}
+	splitClicks(t, metered, dailySplit(dataset), 2)
+	// The first chunk has the header, and the last two the new file.
+	if metered.chunkReads > 3 {
+		t.Errorf("%d chunks were read", metered.chunkReads)
+	}
+	for _, corrected := range []int{14, 7} { // The first is in the last chunk.
+		dataset = putDay(t, store, dataset, corrected, 100+uint64(corrected), records)
+		for _, f := range splitClicks(t, store, dailySplit(dataset), 2)["train"].(dataloader.Dataset).Files {
+			in, err := source.New(store, nil).Open(t.Context(), f.Path)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if content, err := io.ReadAll(in); err != nil || cas.Digest(content) != f.SHA256 || f.Records != records {
+				t.Errorf("after day %d was corrected: got %+v, %v", corrected, f, err)
+			}
+		}
+	}
+}
+
 // BenchmarkSplitDay splits a growing dataset after an earlier split of all but its last day.
 func BenchmarkSplitDay(b *testing.B) {
-	const records, repeats = 20_000, 5
+	const records, repeats = 20_000, 3
 	store, dataset, days := directoryStore(b), cas.File{}, 0
 	for _, earlier := range []int{3, 30} {
 		for ; days < earlier; days++ {

@@ -27,11 +27,21 @@ func splitPreparation(step Step, config workflow.SplitConfig) dataloader.Prepara
 	return dataloader.Preparation{ReadOptions: config.Read, Header: config.Header, Verbatim: config.Text, Lists: lists}
 }
 
+// cachedPreparation is splitPreparation with what earlier splits have learned about the files. It must precede their listing.
+func cachedPreparation(ctx context.Context, step Step, config workflow.SplitConfig) dataloader.Preparation {
+	step.Files.Recall(ctx, step.Blocks, config.Data)
+	step.Files.Recall(ctx, step.Blocks, config.Test)
+	p := splitPreparation(step, config)
+	p.Blocks = step.Blocks
+	return p
+}
+
 func runSplit(ctx context.Context, step Step, config workflow.SplitConfig) (map[string]any, error) {
 	if config.Follow {
 		return runFollow(ctx, step, config)
 	}
-	preparation := splitPreparation(step, config)
+	step.Files = step.files()
+	preparation := cachedPreparation(ctx, step, config)
 	listed, err := readListing(ctx, step.Store, config.Data)
 	files, isListed := listed.Files, listed.Files != nil
 	if err == nil && !isListed {
