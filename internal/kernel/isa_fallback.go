@@ -41,3 +41,18 @@ func addToHistograms(histograms [][256][2]int64, bins []uint8, stride int, pairs
 
 func toGroups(dst []byte, src []float32)   { toGroupsPortable(dst, src) }
 func fromGroups(dst []float32, src []byte) { fromGroupsPortable(dst, src) }
+
+func combine(op Operation, dst Rows, a, b Operand, rows, cols int) {
+	combinePortable(op, dst, a, b, rows, cols)
+}
+
+func multiplyAddRows(dst, src Rows, factors []float32, rows int) {
+	multiplyAddRowsPortable(dst, src, factors, rows)
+}
+
+func sqrt(dst, src []float32) { sqrtPortable(dst, src) }
+func erf(dst, src []float32)  { erfPortable(dst, src) }
+
+func panelProduct(mode Accumulation, m, n, k int, a, b, c Rows) {
+	panelProductByGemm(mode, m, n, k, a, b, c)
+}

@@ -65,6 +65,13 @@ var operations = []struct {
 	{"Log", func(x, y, _ []float32) float32 { Log(x, y); return 0 }},
 	{"Tanh", func(x, y, _ []float32) float32 { Tanh(x, y); return 0 }},
 	{"Sigmoid", func(x, y, _ []float32) float32 { Sigmoid(x, y); return 0 }},
+	{"Erf", func(x, y, _ []float32) float32 { Erf(x, y); return 0 }},
+	{"Sqrt", func(x, y, _ []float32) float32 { Sqrt(x, y); return 0 }},
+	{"MultiplyAddRows", func(x, y, z []float32) float32 {
+		cols := len(x) / 3
+		MultiplyAddRows(Rows{x, cols}, Rows{y, cols}, z[:cols], 3)
+		return 0
+	}},
 	{"Exp in place", func(x, _, _ []float32) float32 { Exp(x, x); return 0 }},
 	{"Relu", func(x, y, _ []float32) float32 { Relu(x, y); return 0 }},
 	{"ReluGrad", func(x, y, z []float32) float32 { ReluGrad(x, y, z); return 0 }},

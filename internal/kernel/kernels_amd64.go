@@ -114,6 +114,161 @@ func scatterRowsAVX2(dst *float32, dstRow int, src *float32, srcRow int, rows in
 //go:noescape
 func routeRowsAVX2(dst *float32, in *float32, inRow int, grad *float32, out *float32, outRow int, rows int, cols int)
 
+// plusAVX2 is a case of combinePortable.
+//
+//go:noescape
+func plusAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+
+// plusColumnAAVX2 is a case of combinePortable.
+//
+//go:noescape
+func plusColumnAAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+
+// plusColumnBAVX2 is a case of combinePortable.
+//
+//go:noescape
+func plusColumnBAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+
+// minusAVX2 is a case of combinePortable.
+//
+//go:noescape
+func minusAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+
+// minusColumnAAVX2 is a case of combinePortable.
+//
+//go:noescape
+func minusColumnAAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+
+// minusColumnBAVX2 is a case of combinePortable.
+//
+//go:noescape
+func minusColumnBAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+
+// timesAVX2 is a case of combinePortable.
+//
+//go:noescape
+func timesAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+
+// timesColumnAAVX2 is a case of combinePortable.
+//
+//go:noescape
+func timesColumnAAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+
+// timesColumnBAVX2 is a case of combinePortable.
+//
+//go:noescape
+func timesColumnBAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+
+// overAVX2 is a case of combinePortable.
+//
+//go:noescape
+func overAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+
+// overColumnAAVX2 is a case of combinePortable.
+//
+//go:noescape
+func overColumnAAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+
+// overColumnBAVX2 is a case of combinePortable.
+//
+//go:noescape
+func overColumnBAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+
+// largerAVX2 is a case of combinePortable.
+//
+//go:noescape
+func largerAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+
+// largerColumnAAVX2 is a case of combinePortable.
+//
+//go:noescape
+func largerColumnAAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+
+// largerColumnBAVX2 is a case of combinePortable.
+//
+//go:noescape
+func largerColumnBAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+
+// smallerAVX2 is a case of combinePortable.
+//
+//go:noescape
+func smallerAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+
+// smallerColumnAAVX2 is a case of combinePortable.
+//
+//go:noescape
+func smallerColumnAAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+
+// smallerColumnBAVX2 is a case of combinePortable.
+//
+//go:noescape
+func smallerColumnBAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+
+// isEqualAVX2 is a case of combinePortable.
+//
+//go:noescape
+func isEqualAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+
+// isEqualColumnAAVX2 is a case of combinePortable.
+//
+//go:noescape
+func isEqualColumnAAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+
+// isEqualColumnBAVX2 is a case of combinePortable.
+//
+//go:noescape
+func isEqualColumnBAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+
+// isLessAVX2 is a case of combinePortable.
+//
+//go:noescape
+func isLessAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+
+// isLessColumnAAVX2 is a case of combinePortable.
+//
+//go:noescape
+func isLessColumnAAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+
+// isLessColumnBAVX2 is a case of combinePortable.
+//
+//go:noescape
+func isLessColumnBAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+
+// isAtMostAVX2 is a case of combinePortable.
+//
+//go:noescape
+func isAtMostAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+
+// isAtMostColumnAAVX2 is a case of combinePortable.
+//
+//go:noescape
+func isAtMostColumnAAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+
+// isAtMostColumnBAVX2 is a case of combinePortable.
+//
+//go:noescape
+func isAtMostColumnBAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+
+// keepIfAVX2 is a case of combinePortable.
+//
+//go:noescape
+func keepIfAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+
+// keepIfColumnAAVX2 is a case of combinePortable.
+//
+//go:noescape
+func keepIfColumnAAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+
+// keepIfColumnBAVX2 is a case of combinePortable.
+//
+//go:noescape
+func keepIfColumnBAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+
+// multiplyAddRowsAVX2 sets dst[r][c] = fma(a[r][c], b[r][c], dst[r][c]).
+//
+//go:noescape
+func multiplyAddRowsAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+
 // addPairsAVX2 is addPairsPortable for at least one record and one category.
 //
 //go:noescape
@@ -143,6 +298,16 @@ func tanhAVX2(dst []float32, src []float32)
 //
 //go:noescape
 func sigmoidAVX2(dst []float32, src []float32)
+
+// erfAVX2 sets dst[i] = erf32(src[i]).
+//
+//go:noescape
+func erfAVX2(dst []float32, src []float32)
+
+// sqrtAVX2 sets dst[i] to the square root of src[i].
+//
+//go:noescape
+func sqrtAVX2(dst []float32, src []float32)
 
 // dotAVX2 returns the inner product of x and y.
 //
@@ -251,28 +416,32 @@ func fromGroupsAVX2(dst []float32, src []byte)
 func packTransposedAVX2(dst *float32, dstRow int, src *float32, srcRow int, rows int, cols int)
 
 // gemmPanel16AVX2 adds A·B to C for a panel of 9 to 16 columns: m×k, k×columns and m×columns.
-// Strides are in elements. Rows of B and C must be contiguous. If fresh is nonzero, C is treated as zero.
+// Strides are in elements. Rows of B and C must be contiguous. If fresh is nonzero, the sums start at zero.
+// If it is 2, C is added to them at the end.
 // whole is the number of leading rows of B that are safe to read with unmasked vector loads.
 //
 //go:noescape
 func gemmPanel16AVX2(m int, k int, a *float32, aRow int, aCol int, b *float32, bRow int, c *float32, cRow int, columns int, fresh int, whole int)
 
 // gemmPanel8AVX2 adds A·B to C for a panel of 1 to 8 columns: m×k, k×columns and m×columns.
-// Strides are in elements. Rows of B and C must be contiguous. If fresh is nonzero, C is treated as zero.
+// Strides are in elements. Rows of B and C must be contiguous. If fresh is nonzero, the sums start at zero.
+// If it is 2, C is added to them at the end.
 // whole is the number of leading rows of B that are safe to read with unmasked vector loads.
 //
 //go:noescape
 func gemmPanel8AVX2(m int, k int, a *float32, aRow int, aCol int, b *float32, bRow int, c *float32, cRow int, columns int, fresh int, whole int)
 
 // gemmPanel32AVX512 adds A·B to C for a panel of 17 to 32 columns: m×k, k×columns and m×columns.
-// Strides are in elements. Rows of B and C must be contiguous. If fresh is nonzero, C is treated as zero.
+// Strides are in elements. Rows of B and C must be contiguous. If fresh is nonzero, the sums start at zero.
+// If it is 2, C is added to them at the end.
 // whole is the number of leading rows of B that are safe to read with unmasked vector loads.
 //
 //go:noescape
 func gemmPanel32AVX512(m int, k int, a *float32, aRow int, aCol int, b *float32, bRow int, c *float32, cRow int, columns int, fresh int, whole int)
 
 // gemmPanel16AVX512 adds A·B to C for a panel of 1 to 16 columns: m×k, k×columns and m×columns.
-// Strides are in elements. Rows of B and C must be contiguous. If fresh is nonzero, C is treated as zero.
+// Strides are in elements. Rows of B and C must be contiguous. If fresh is nonzero, the sums start at zero.
+// If it is 2, C is added to them at the end.
 // whole is the number of leading rows of B that are safe to read with unmasked vector loads.
 //
 //go:noescape

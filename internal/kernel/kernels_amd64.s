@@ -2712,6 +2712,3126 @@ done:
 	VZEROUPPER
 	RET
 
+// func plusAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·plusAVX2(SB), NOSPLIT, $0-64
+	MOVQ rows+48(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ a+16(FP), BX
+	MOVQ aRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ b+32(FP), DI
+	MOVQ bRow+40(FP), R8
+	SHLQ $0x02, R8
+
+row:
+	MOVQ cols+56(FP), R9
+	XORQ R10, R10
+
+groups:
+	CMPQ    R9, $0x00000010
+	JL      vectors
+	VMOVUPS (BX)(R10*4), Y0
+	VMOVUPS 32(BX)(R10*4), Y1
+	VMOVUPS (DI)(R10*4), Y3
+	VMOVUPS 32(DI)(R10*4), Y2
+	VADDPS  Y3, Y0, Y0
+	VADDPS  Y2, Y1, Y1
+	VMOVUPS Y0, (CX)(R10*4)
+	VMOVUPS Y1, 32(CX)(R10*4)
+	ADDQ    $0x00000010, R10
+	SUBQ    $0x00000010, R9
+	JMP     groups
+
+vectors:
+	CMPQ    R9, $0x00000008
+	JL      tail
+	VMOVUPS (BX)(R10*4), Y0
+	VMOVUPS (DI)(R10*4), Y1
+	VADDPS  Y1, Y0, Y0
+	VMOVUPS Y0, (CX)(R10*4)
+	ADDQ    $0x00000008, R10
+	SUBQ    $0x00000008, R9
+	JMP     vectors
+
+tail:
+	TESTQ   R9, R9
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R11
+	MOVQ    $0x00000020, R12
+	SUBQ    R9, R12
+	VMOVUPS (R11)(R12*4), Y0
+	LEAQ    (BX)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked192
+	VMOVUPS (BX)(R10*4), Y1
+	VANDPS  Y0, Y1, Y1
+	JMP     loaded193
+
+masked192:
+	VMASKMOVPS (BX)(R10*4), Y0, Y1
+
+loaded193:
+	LEAQ    (DI)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked194
+	VMOVUPS (DI)(R10*4), Y2
+	VANDPS  Y0, Y2, Y2
+	JMP     loaded195
+
+masked194:
+	VMASKMOVPS (DI)(R10*4), Y0, Y2
+
+loaded195:
+	VADDPS       Y2, Y1, Y0
+	LEAQ         (CX)(R10*4), R10
+	TESTQ        $0x00000004, R9
+	JZ           stored196
+	VMOVUPS      X0, (R10)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, R10
+
+stored196:
+	TESTQ   $0x00000002, R9
+	JZ      stored197
+	VMOVLPS X0, (R10)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, R10
+
+stored197:
+	TESTQ  $0x00000001, R9
+	JZ     stored198
+	VMOVSS X0, (R10)
+
+stored198:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	ADDQ R8, DI
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func plusColumnAAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·plusColumnAAVX2(SB), NOSPLIT, $0-64
+	MOVQ rows+48(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ a+16(FP), BX
+	MOVQ aRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ b+32(FP), DI
+	MOVQ bRow+40(FP), R8
+	SHLQ $0x02, R8
+
+row:
+	VBROADCASTSS (BX), Y0
+	MOVQ         cols+56(FP), R9
+	XORQ         R10, R10
+
+groups:
+	CMPQ    R9, $0x00000010
+	JL      vectors
+	VMOVUPS (DI)(R10*4), Y1
+	VMOVUPS 32(DI)(R10*4), Y2
+	VADDPS  Y1, Y0, Y1
+	VADDPS  Y2, Y0, Y2
+	VMOVUPS Y1, (CX)(R10*4)
+	VMOVUPS Y2, 32(CX)(R10*4)
+	ADDQ    $0x00000010, R10
+	SUBQ    $0x00000010, R9
+	JMP     groups
+
+vectors:
+	CMPQ    R9, $0x00000008
+	JL      tail
+	VMOVUPS (DI)(R10*4), Y1
+	VADDPS  Y1, Y0, Y1
+	VMOVUPS Y1, (CX)(R10*4)
+	ADDQ    $0x00000008, R10
+	SUBQ    $0x00000008, R9
+	JMP     vectors
+
+tail:
+	TESTQ   R9, R9
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R11
+	MOVQ    $0x00000020, R12
+	SUBQ    R9, R12
+	VMOVUPS (R11)(R12*4), Y1
+	LEAQ    (DI)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked199
+	VMOVUPS (DI)(R10*4), Y2
+	VANDPS  Y1, Y2, Y2
+	JMP     loaded200
+
+masked199:
+	VMASKMOVPS (DI)(R10*4), Y1, Y2
+
+loaded200:
+	VADDPS       Y2, Y0, Y0
+	LEAQ         (CX)(R10*4), R10
+	TESTQ        $0x00000004, R9
+	JZ           stored201
+	VMOVUPS      X0, (R10)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, R10
+
+stored201:
+	TESTQ   $0x00000002, R9
+	JZ      stored202
+	VMOVLPS X0, (R10)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, R10
+
+stored202:
+	TESTQ  $0x00000001, R9
+	JZ     stored203
+	VMOVSS X0, (R10)
+
+stored203:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	ADDQ R8, DI
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func plusColumnBAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·plusColumnBAVX2(SB), NOSPLIT, $0-64
+	MOVQ rows+48(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ a+16(FP), BX
+	MOVQ aRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ b+32(FP), DI
+	MOVQ bRow+40(FP), R8
+	SHLQ $0x02, R8
+
+row:
+	VBROADCASTSS (DI), Y0
+	MOVQ         cols+56(FP), R9
+	XORQ         R10, R10
+
+groups:
+	CMPQ    R9, $0x00000010
+	JL      vectors
+	VMOVUPS (BX)(R10*4), Y1
+	VMOVUPS 32(BX)(R10*4), Y2
+	VADDPS  Y0, Y1, Y1
+	VADDPS  Y0, Y2, Y2
+	VMOVUPS Y1, (CX)(R10*4)
+	VMOVUPS Y2, 32(CX)(R10*4)
+	ADDQ    $0x00000010, R10
+	SUBQ    $0x00000010, R9
+	JMP     groups
+
+vectors:
+	CMPQ    R9, $0x00000008
+	JL      tail
+	VMOVUPS (BX)(R10*4), Y1
+	VADDPS  Y0, Y1, Y1
+	VMOVUPS Y1, (CX)(R10*4)
+	ADDQ    $0x00000008, R10
+	SUBQ    $0x00000008, R9
+	JMP     vectors
+
+tail:
+	TESTQ   R9, R9
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R11
+	MOVQ    $0x00000020, R12
+	SUBQ    R9, R12
+	VMOVUPS (R11)(R12*4), Y1
+	LEAQ    (BX)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked204
+	VMOVUPS (BX)(R10*4), Y2
+	VANDPS  Y1, Y2, Y2
+	JMP     loaded205
+
+masked204:
+	VMASKMOVPS (BX)(R10*4), Y1, Y2
+
+loaded205:
+	VADDPS       Y0, Y2, Y0
+	LEAQ         (CX)(R10*4), R10
+	TESTQ        $0x00000004, R9
+	JZ           stored206
+	VMOVUPS      X0, (R10)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, R10
+
+stored206:
+	TESTQ   $0x00000002, R9
+	JZ      stored207
+	VMOVLPS X0, (R10)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, R10
+
+stored207:
+	TESTQ  $0x00000001, R9
+	JZ     stored208
+	VMOVSS X0, (R10)
+
+stored208:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	ADDQ R8, DI
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func minusAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·minusAVX2(SB), NOSPLIT, $0-64
+	MOVQ rows+48(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ a+16(FP), BX
+	MOVQ aRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ b+32(FP), DI
+	MOVQ bRow+40(FP), R8
+	SHLQ $0x02, R8
+
+row:
+	MOVQ cols+56(FP), R9
+	XORQ R10, R10
+
+groups:
+	CMPQ    R9, $0x00000010
+	JL      vectors
+	VMOVUPS (BX)(R10*4), Y0
+	VMOVUPS 32(BX)(R10*4), Y1
+	VMOVUPS (DI)(R10*4), Y3
+	VMOVUPS 32(DI)(R10*4), Y2
+	VSUBPS  Y3, Y0, Y0
+	VSUBPS  Y2, Y1, Y1
+	VMOVUPS Y0, (CX)(R10*4)
+	VMOVUPS Y1, 32(CX)(R10*4)
+	ADDQ    $0x00000010, R10
+	SUBQ    $0x00000010, R9
+	JMP     groups
+
+vectors:
+	CMPQ    R9, $0x00000008
+	JL      tail
+	VMOVUPS (BX)(R10*4), Y0
+	VMOVUPS (DI)(R10*4), Y1
+	VSUBPS  Y1, Y0, Y0
+	VMOVUPS Y0, (CX)(R10*4)
+	ADDQ    $0x00000008, R10
+	SUBQ    $0x00000008, R9
+	JMP     vectors
+
+tail:
+	TESTQ   R9, R9
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R11
+	MOVQ    $0x00000020, R12
+	SUBQ    R9, R12
+	VMOVUPS (R11)(R12*4), Y0
+	LEAQ    (BX)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked209
+	VMOVUPS (BX)(R10*4), Y1
+	VANDPS  Y0, Y1, Y1
+	JMP     loaded210
+
+masked209:
+	VMASKMOVPS (BX)(R10*4), Y0, Y1
+
+loaded210:
+	LEAQ    (DI)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked211
+	VMOVUPS (DI)(R10*4), Y2
+	VANDPS  Y0, Y2, Y2
+	JMP     loaded212
+
+masked211:
+	VMASKMOVPS (DI)(R10*4), Y0, Y2
+
+loaded212:
+	VSUBPS       Y2, Y1, Y0
+	LEAQ         (CX)(R10*4), R10
+	TESTQ        $0x00000004, R9
+	JZ           stored213
+	VMOVUPS      X0, (R10)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, R10
+
+stored213:
+	TESTQ   $0x00000002, R9
+	JZ      stored214
+	VMOVLPS X0, (R10)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, R10
+
+stored214:
+	TESTQ  $0x00000001, R9
+	JZ     stored215
+	VMOVSS X0, (R10)
+
+stored215:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	ADDQ R8, DI
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func minusColumnAAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·minusColumnAAVX2(SB), NOSPLIT, $0-64
+	MOVQ rows+48(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ a+16(FP), BX
+	MOVQ aRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ b+32(FP), DI
+	MOVQ bRow+40(FP), R8
+	SHLQ $0x02, R8
+
+row:
+	VBROADCASTSS (BX), Y0
+	MOVQ         cols+56(FP), R9
+	XORQ         R10, R10
+
+groups:
+	CMPQ    R9, $0x00000010
+	JL      vectors
+	VMOVUPS (DI)(R10*4), Y1
+	VMOVUPS 32(DI)(R10*4), Y2
+	VSUBPS  Y1, Y0, Y1
+	VSUBPS  Y2, Y0, Y2
+	VMOVUPS Y1, (CX)(R10*4)
+	VMOVUPS Y2, 32(CX)(R10*4)
+	ADDQ    $0x00000010, R10
+	SUBQ    $0x00000010, R9
+	JMP     groups
+
+vectors:
+	CMPQ    R9, $0x00000008
+	JL      tail
+	VMOVUPS (DI)(R10*4), Y1
+	VSUBPS  Y1, Y0, Y1
+	VMOVUPS Y1, (CX)(R10*4)
+	ADDQ    $0x00000008, R10
+	SUBQ    $0x00000008, R9
+	JMP     vectors
+
+tail:
+	TESTQ   R9, R9
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R11
+	MOVQ    $0x00000020, R12
+	SUBQ    R9, R12
+	VMOVUPS (R11)(R12*4), Y1
+	LEAQ    (DI)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked216
+	VMOVUPS (DI)(R10*4), Y2
+	VANDPS  Y1, Y2, Y2
+	JMP     loaded217
+
+masked216:
+	VMASKMOVPS (DI)(R10*4), Y1, Y2
+
+loaded217:
+	VSUBPS       Y2, Y0, Y0
+	LEAQ         (CX)(R10*4), R10
+	TESTQ        $0x00000004, R9
+	JZ           stored218
+	VMOVUPS      X0, (R10)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, R10
+
+stored218:
+	TESTQ   $0x00000002, R9
+	JZ      stored219
+	VMOVLPS X0, (R10)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, R10
+
+stored219:
+	TESTQ  $0x00000001, R9
+	JZ     stored220
+	VMOVSS X0, (R10)
+
+stored220:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	ADDQ R8, DI
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func minusColumnBAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·minusColumnBAVX2(SB), NOSPLIT, $0-64
+	MOVQ rows+48(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ a+16(FP), BX
+	MOVQ aRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ b+32(FP), DI
+	MOVQ bRow+40(FP), R8
+	SHLQ $0x02, R8
+
+row:
+	VBROADCASTSS (DI), Y0
+	MOVQ         cols+56(FP), R9
+	XORQ         R10, R10
+
+groups:
+	CMPQ    R9, $0x00000010
+	JL      vectors
+	VMOVUPS (BX)(R10*4), Y1
+	VMOVUPS 32(BX)(R10*4), Y2
+	VSUBPS  Y0, Y1, Y1
+	VSUBPS  Y0, Y2, Y2
+	VMOVUPS Y1, (CX)(R10*4)
+	VMOVUPS Y2, 32(CX)(R10*4)
+	ADDQ    $0x00000010, R10
+	SUBQ    $0x00000010, R9
+	JMP     groups
+
+vectors:
+	CMPQ    R9, $0x00000008
+	JL      tail
+	VMOVUPS (BX)(R10*4), Y1
+	VSUBPS  Y0, Y1, Y1
+	VMOVUPS Y1, (CX)(R10*4)
+	ADDQ    $0x00000008, R10
+	SUBQ    $0x00000008, R9
+	JMP     vectors
+
+tail:
+	TESTQ   R9, R9
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R11
+	MOVQ    $0x00000020, R12
+	SUBQ    R9, R12
+	VMOVUPS (R11)(R12*4), Y1
+	LEAQ    (BX)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked221
+	VMOVUPS (BX)(R10*4), Y2
+	VANDPS  Y1, Y2, Y2
+	JMP     loaded222
+
+masked221:
+	VMASKMOVPS (BX)(R10*4), Y1, Y2
+
+loaded222:
+	VSUBPS       Y0, Y2, Y0
+	LEAQ         (CX)(R10*4), R10
+	TESTQ        $0x00000004, R9
+	JZ           stored223
+	VMOVUPS      X0, (R10)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, R10
+
+stored223:
+	TESTQ   $0x00000002, R9
+	JZ      stored224
+	VMOVLPS X0, (R10)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, R10
+
+stored224:
+	TESTQ  $0x00000001, R9
+	JZ     stored225
+	VMOVSS X0, (R10)
+
+stored225:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	ADDQ R8, DI
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func timesAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·timesAVX2(SB), NOSPLIT, $0-64
+	MOVQ rows+48(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ a+16(FP), BX
+	MOVQ aRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ b+32(FP), DI
+	MOVQ bRow+40(FP), R8
+	SHLQ $0x02, R8
+
+row:
+	MOVQ cols+56(FP), R9
+	XORQ R10, R10
+
+groups:
+	CMPQ    R9, $0x00000010
+	JL      vectors
+	VMOVUPS (BX)(R10*4), Y0
+	VMOVUPS 32(BX)(R10*4), Y1
+	VMOVUPS (DI)(R10*4), Y3
+	VMOVUPS 32(DI)(R10*4), Y2
+	VMULPS  Y3, Y0, Y0
+	VMULPS  Y2, Y1, Y1
+	VMOVUPS Y0, (CX)(R10*4)
+	VMOVUPS Y1, 32(CX)(R10*4)
+	ADDQ    $0x00000010, R10
+	SUBQ    $0x00000010, R9
+	JMP     groups
+
+vectors:
+	CMPQ    R9, $0x00000008
+	JL      tail
+	VMOVUPS (BX)(R10*4), Y0
+	VMOVUPS (DI)(R10*4), Y1
+	VMULPS  Y1, Y0, Y0
+	VMOVUPS Y0, (CX)(R10*4)
+	ADDQ    $0x00000008, R10
+	SUBQ    $0x00000008, R9
+	JMP     vectors
+
+tail:
+	TESTQ   R9, R9
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R11
+	MOVQ    $0x00000020, R12
+	SUBQ    R9, R12
+	VMOVUPS (R11)(R12*4), Y0
+	LEAQ    (BX)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked226
+	VMOVUPS (BX)(R10*4), Y1
+	VANDPS  Y0, Y1, Y1
+	JMP     loaded227
+
+masked226:
+	VMASKMOVPS (BX)(R10*4), Y0, Y1
+
+loaded227:
+	LEAQ    (DI)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked228
+	VMOVUPS (DI)(R10*4), Y2
+	VANDPS  Y0, Y2, Y2
+	JMP     loaded229
+
+masked228:
+	VMASKMOVPS (DI)(R10*4), Y0, Y2
+
+loaded229:
+	VMULPS       Y2, Y1, Y0
+	LEAQ         (CX)(R10*4), R10
+	TESTQ        $0x00000004, R9
+	JZ           stored230
+	VMOVUPS      X0, (R10)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, R10
+
+stored230:
+	TESTQ   $0x00000002, R9
+	JZ      stored231
+	VMOVLPS X0, (R10)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, R10
+
+stored231:
+	TESTQ  $0x00000001, R9
+	JZ     stored232
+	VMOVSS X0, (R10)
+
+stored232:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	ADDQ R8, DI
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func timesColumnAAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·timesColumnAAVX2(SB), NOSPLIT, $0-64
+	MOVQ rows+48(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ a+16(FP), BX
+	MOVQ aRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ b+32(FP), DI
+	MOVQ bRow+40(FP), R8
+	SHLQ $0x02, R8
+
+row:
+	VBROADCASTSS (BX), Y0
+	MOVQ         cols+56(FP), R9
+	XORQ         R10, R10
+
+groups:
+	CMPQ    R9, $0x00000010
+	JL      vectors
+	VMOVUPS (DI)(R10*4), Y1
+	VMOVUPS 32(DI)(R10*4), Y2
+	VMULPS  Y1, Y0, Y1
+	VMULPS  Y2, Y0, Y2
+	VMOVUPS Y1, (CX)(R10*4)
+	VMOVUPS Y2, 32(CX)(R10*4)
+	ADDQ    $0x00000010, R10
+	SUBQ    $0x00000010, R9
+	JMP     groups
+
+vectors:
+	CMPQ    R9, $0x00000008
+	JL      tail
+	VMOVUPS (DI)(R10*4), Y1
+	VMULPS  Y1, Y0, Y1
+	VMOVUPS Y1, (CX)(R10*4)
+	ADDQ    $0x00000008, R10
+	SUBQ    $0x00000008, R9
+	JMP     vectors
+
+tail:
+	TESTQ   R9, R9
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R11
+	MOVQ    $0x00000020, R12
+	SUBQ    R9, R12
+	VMOVUPS (R11)(R12*4), Y1
+	LEAQ    (DI)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked233
+	VMOVUPS (DI)(R10*4), Y2
+	VANDPS  Y1, Y2, Y2
+	JMP     loaded234
+
+masked233:
+	VMASKMOVPS (DI)(R10*4), Y1, Y2
+
+loaded234:
+	VMULPS       Y2, Y0, Y0
+	LEAQ         (CX)(R10*4), R10
+	TESTQ        $0x00000004, R9
+	JZ           stored235
+	VMOVUPS      X0, (R10)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, R10
+
+stored235:
+	TESTQ   $0x00000002, R9
+	JZ      stored236
+	VMOVLPS X0, (R10)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, R10
+
+stored236:
+	TESTQ  $0x00000001, R9
+	JZ     stored237
+	VMOVSS X0, (R10)
+
+stored237:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	ADDQ R8, DI
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func timesColumnBAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·timesColumnBAVX2(SB), NOSPLIT, $0-64
+	MOVQ rows+48(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ a+16(FP), BX
+	MOVQ aRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ b+32(FP), DI
+	MOVQ bRow+40(FP), R8
+	SHLQ $0x02, R8
+
+row:
+	VBROADCASTSS (DI), Y0
+	MOVQ         cols+56(FP), R9
+	XORQ         R10, R10
+
+groups:
+	CMPQ    R9, $0x00000010
+	JL      vectors
+	VMOVUPS (BX)(R10*4), Y1
+	VMOVUPS 32(BX)(R10*4), Y2
+	VMULPS  Y0, Y1, Y1
+	VMULPS  Y0, Y2, Y2
+	VMOVUPS Y1, (CX)(R10*4)
+	VMOVUPS Y2, 32(CX)(R10*4)
+	ADDQ    $0x00000010, R10
+	SUBQ    $0x00000010, R9
+	JMP     groups
+
+vectors:
+	CMPQ    R9, $0x00000008
+	JL      tail
+	VMOVUPS (BX)(R10*4), Y1
+	VMULPS  Y0, Y1, Y1
+	VMOVUPS Y1, (CX)(R10*4)
+	ADDQ    $0x00000008, R10
+	SUBQ    $0x00000008, R9
+	JMP     vectors
+
+tail:
+	TESTQ   R9, R9
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R11
+	MOVQ    $0x00000020, R12
+	SUBQ    R9, R12
+	VMOVUPS (R11)(R12*4), Y1
+	LEAQ    (BX)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked238
+	VMOVUPS (BX)(R10*4), Y2
+	VANDPS  Y1, Y2, Y2
+	JMP     loaded239
+
+masked238:
+	VMASKMOVPS (BX)(R10*4), Y1, Y2
+
+loaded239:
+	VMULPS       Y0, Y2, Y0
+	LEAQ         (CX)(R10*4), R10
+	TESTQ        $0x00000004, R9
+	JZ           stored240
+	VMOVUPS      X0, (R10)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, R10
+
+stored240:
+	TESTQ   $0x00000002, R9
+	JZ      stored241
+	VMOVLPS X0, (R10)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, R10
+
+stored241:
+	TESTQ  $0x00000001, R9
+	JZ     stored242
+	VMOVSS X0, (R10)
+
+stored242:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	ADDQ R8, DI
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func overAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·overAVX2(SB), NOSPLIT, $0-64
+	MOVQ rows+48(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ a+16(FP), BX
+	MOVQ aRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ b+32(FP), DI
+	MOVQ bRow+40(FP), R8
+	SHLQ $0x02, R8
+
+row:
+	MOVQ cols+56(FP), R9
+	XORQ R10, R10
+
+groups:
+	CMPQ    R9, $0x00000010
+	JL      vectors
+	VMOVUPS (BX)(R10*4), Y0
+	VMOVUPS 32(BX)(R10*4), Y1
+	VMOVUPS (DI)(R10*4), Y3
+	VMOVUPS 32(DI)(R10*4), Y2
+	VDIVPS  Y3, Y0, Y0
+	VDIVPS  Y2, Y1, Y1
+	VMOVUPS Y0, (CX)(R10*4)
+	VMOVUPS Y1, 32(CX)(R10*4)
+	ADDQ    $0x00000010, R10
+	SUBQ    $0x00000010, R9
+	JMP     groups
+
+vectors:
+	CMPQ    R9, $0x00000008
+	JL      tail
+	VMOVUPS (BX)(R10*4), Y0
+	VMOVUPS (DI)(R10*4), Y1
+	VDIVPS  Y1, Y0, Y0
+	VMOVUPS Y0, (CX)(R10*4)
+	ADDQ    $0x00000008, R10
+	SUBQ    $0x00000008, R9
+	JMP     vectors
+
+tail:
+	TESTQ   R9, R9
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R11
+	MOVQ    $0x00000020, R12
+	SUBQ    R9, R12
+	VMOVUPS (R11)(R12*4), Y0
+	LEAQ    (BX)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked243
+	VMOVUPS (BX)(R10*4), Y1
+	VANDPS  Y0, Y1, Y1
+	JMP     loaded244
+
+masked243:
+	VMASKMOVPS (BX)(R10*4), Y0, Y1
+
+loaded244:
+	LEAQ    (DI)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked245
+	VMOVUPS (DI)(R10*4), Y2
+	VANDPS  Y0, Y2, Y2
+	JMP     loaded246
+
+masked245:
+	VMASKMOVPS (DI)(R10*4), Y0, Y2
+
+loaded246:
+	VDIVPS       Y2, Y1, Y0
+	LEAQ         (CX)(R10*4), R10
+	TESTQ        $0x00000004, R9
+	JZ           stored247
+	VMOVUPS      X0, (R10)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, R10
+
+stored247:
+	TESTQ   $0x00000002, R9
+	JZ      stored248
+	VMOVLPS X0, (R10)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, R10
+
+stored248:
+	TESTQ  $0x00000001, R9
+	JZ     stored249
+	VMOVSS X0, (R10)
+
+stored249:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	ADDQ R8, DI
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func overColumnAAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·overColumnAAVX2(SB), NOSPLIT, $0-64
+	MOVQ rows+48(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ a+16(FP), BX
+	MOVQ aRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ b+32(FP), DI
+	MOVQ bRow+40(FP), R8
+	SHLQ $0x02, R8
+
+row:
+	VBROADCASTSS (BX), Y0
+	MOVQ         cols+56(FP), R9
+	XORQ         R10, R10
+
+groups:
+	CMPQ    R9, $0x00000010
+	JL      vectors
+	VMOVUPS (DI)(R10*4), Y1
+	VMOVUPS 32(DI)(R10*4), Y2
+	VDIVPS  Y1, Y0, Y1
+	VDIVPS  Y2, Y0, Y2
+	VMOVUPS Y1, (CX)(R10*4)
+	VMOVUPS Y2, 32(CX)(R10*4)
+	ADDQ    $0x00000010, R10
+	SUBQ    $0x00000010, R9
+	JMP     groups
+
+vectors:
+	CMPQ    R9, $0x00000008
+	JL      tail
+	VMOVUPS (DI)(R10*4), Y1
+	VDIVPS  Y1, Y0, Y1
+	VMOVUPS Y1, (CX)(R10*4)
+	ADDQ    $0x00000008, R10
+	SUBQ    $0x00000008, R9
+	JMP     vectors
+
+tail:
+	TESTQ   R9, R9
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R11
+	MOVQ    $0x00000020, R12
+	SUBQ    R9, R12
+	VMOVUPS (R11)(R12*4), Y1
+	LEAQ    (DI)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked250
+	VMOVUPS (DI)(R10*4), Y2
+	VANDPS  Y1, Y2, Y2
+	JMP     loaded251
+
+masked250:
+	VMASKMOVPS (DI)(R10*4), Y1, Y2
+
+loaded251:
+	VDIVPS       Y2, Y0, Y0
+	LEAQ         (CX)(R10*4), R10
+	TESTQ        $0x00000004, R9
+	JZ           stored252
+	VMOVUPS      X0, (R10)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, R10
+
+stored252:
+	TESTQ   $0x00000002, R9
+	JZ      stored253
+	VMOVLPS X0, (R10)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, R10
+
+stored253:
+	TESTQ  $0x00000001, R9
+	JZ     stored254
+	VMOVSS X0, (R10)
+
+stored254:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	ADDQ R8, DI
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func overColumnBAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·overColumnBAVX2(SB), NOSPLIT, $0-64
+	MOVQ rows+48(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ a+16(FP), BX
+	MOVQ aRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ b+32(FP), DI
+	MOVQ bRow+40(FP), R8
+	SHLQ $0x02, R8
+
+row:
+	VBROADCASTSS (DI), Y0
+	MOVQ         cols+56(FP), R9
+	XORQ         R10, R10
+
+groups:
+	CMPQ    R9, $0x00000010
+	JL      vectors
+	VMOVUPS (BX)(R10*4), Y1
+	VMOVUPS 32(BX)(R10*4), Y2
+	VDIVPS  Y0, Y1, Y1
+	VDIVPS  Y0, Y2, Y2
+	VMOVUPS Y1, (CX)(R10*4)
+	VMOVUPS Y2, 32(CX)(R10*4)
+	ADDQ    $0x00000010, R10
+	SUBQ    $0x00000010, R9
+	JMP     groups
+
+vectors:
+	CMPQ    R9, $0x00000008
+	JL      tail
+	VMOVUPS (BX)(R10*4), Y1
+	VDIVPS  Y0, Y1, Y1
+	VMOVUPS Y1, (CX)(R10*4)
+	ADDQ    $0x00000008, R10
+	SUBQ    $0x00000008, R9
+	JMP     vectors
+
+tail:
+	TESTQ   R9, R9
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R11
+	MOVQ    $0x00000020, R12
+	SUBQ    R9, R12
+	VMOVUPS (R11)(R12*4), Y1
+	LEAQ    (BX)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked255
+	VMOVUPS (BX)(R10*4), Y2
+	VANDPS  Y1, Y2, Y2
+	JMP     loaded256
+
+masked255:
+	VMASKMOVPS (BX)(R10*4), Y1, Y2
+
+loaded256:
+	VDIVPS       Y0, Y2, Y0
+	LEAQ         (CX)(R10*4), R10
+	TESTQ        $0x00000004, R9
+	JZ           stored257
+	VMOVUPS      X0, (R10)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, R10
+
+stored257:
+	TESTQ   $0x00000002, R9
+	JZ      stored258
+	VMOVLPS X0, (R10)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, R10
+
+stored258:
+	TESTQ  $0x00000001, R9
+	JZ     stored259
+	VMOVSS X0, (R10)
+
+stored259:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	ADDQ R8, DI
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func largerAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·largerAVX2(SB), NOSPLIT, $0-64
+	MOVQ rows+48(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ a+16(FP), BX
+	MOVQ aRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ b+32(FP), DI
+	MOVQ bRow+40(FP), R8
+	SHLQ $0x02, R8
+
+row:
+	MOVQ cols+56(FP), R9
+	XORQ R10, R10
+
+groups:
+	CMPQ    R9, $0x00000010
+	JL      vectors
+	VMOVUPS (BX)(R10*4), Y0
+	VMOVUPS 32(BX)(R10*4), Y1
+	VMOVUPS (DI)(R10*4), Y7
+	VMOVUPS 32(DI)(R10*4), Y6
+	VCMPPS  $0x03, Y7, Y0, Y2
+	VCMPPS  $0x03, Y6, Y1, Y3
+	VMAXPS  Y0, Y7, Y4
+	VMAXPS  Y1, Y6, Y5
+	VMAXPS  Y7, Y0, Y0
+	VMAXPS  Y6, Y1, Y1
+	VANDPS  Y4, Y0, Y0
+	VANDPS  Y5, Y1, Y1
+	VORPS   Y2, Y0, Y0
+	VORPS   Y3, Y1, Y1
+	VMOVUPS Y0, (CX)(R10*4)
+	VMOVUPS Y1, 32(CX)(R10*4)
+	ADDQ    $0x00000010, R10
+	SUBQ    $0x00000010, R9
+	JMP     groups
+
+vectors:
+	CMPQ    R9, $0x00000008
+	JL      tail
+	VMOVUPS (BX)(R10*4), Y0
+	VMOVUPS (DI)(R10*4), Y3
+	VCMPPS  $0x03, Y3, Y0, Y1
+	VMAXPS  Y0, Y3, Y2
+	VMAXPS  Y3, Y0, Y0
+	VANDPS  Y2, Y0, Y0
+	VORPS   Y1, Y0, Y0
+	VMOVUPS Y0, (CX)(R10*4)
+	ADDQ    $0x00000008, R10
+	SUBQ    $0x00000008, R9
+	JMP     vectors
+
+tail:
+	TESTQ   R9, R9
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R11
+	MOVQ    $0x00000020, R12
+	SUBQ    R9, R12
+	VMOVUPS (R11)(R12*4), Y0
+	LEAQ    (BX)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked260
+	VMOVUPS (BX)(R10*4), Y1
+	VANDPS  Y0, Y1, Y1
+	JMP     loaded261
+
+masked260:
+	VMASKMOVPS (BX)(R10*4), Y0, Y1
+
+loaded261:
+	LEAQ    (DI)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked262
+	VMOVUPS (DI)(R10*4), Y2
+	VANDPS  Y0, Y2, Y2
+	JMP     loaded263
+
+masked262:
+	VMASKMOVPS (DI)(R10*4), Y0, Y2
+
+loaded263:
+	VCMPPS       $0x03, Y2, Y1, Y0
+	VMAXPS       Y1, Y2, Y3
+	VMAXPS       Y2, Y1, Y1
+	VANDPS       Y3, Y1, Y1
+	VORPS        Y0, Y1, Y1
+	LEAQ         (CX)(R10*4), R10
+	TESTQ        $0x00000004, R9
+	JZ           stored264
+	VMOVUPS      X1, (R10)
+	VEXTRACTF128 $0x01, Y1, X1
+	ADDQ         $0x00000010, R10
+
+stored264:
+	TESTQ   $0x00000002, R9
+	JZ      stored265
+	VMOVLPS X1, (R10)
+	VPSRLDQ $0x08, X1, X1
+	ADDQ    $0x00000008, R10
+
+stored265:
+	TESTQ  $0x00000001, R9
+	JZ     stored266
+	VMOVSS X1, (R10)
+
+stored266:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	ADDQ R8, DI
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func largerColumnAAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·largerColumnAAVX2(SB), NOSPLIT, $0-64
+	MOVQ rows+48(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ a+16(FP), BX
+	MOVQ aRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ b+32(FP), DI
+	MOVQ bRow+40(FP), R8
+	SHLQ $0x02, R8
+
+row:
+	VBROADCASTSS (BX), Y0
+	MOVQ         cols+56(FP), R9
+	XORQ         R10, R10
+
+groups:
+	CMPQ    R9, $0x00000010
+	JL      vectors
+	VMOVUPS (DI)(R10*4), Y1
+	VMOVUPS 32(DI)(R10*4), Y2
+	VCMPPS  $0x03, Y1, Y0, Y3
+	VCMPPS  $0x03, Y2, Y0, Y4
+	VMAXPS  Y0, Y1, Y5
+	VMAXPS  Y0, Y2, Y6
+	VMAXPS  Y1, Y0, Y1
+	VMAXPS  Y2, Y0, Y2
+	VANDPS  Y5, Y1, Y1
+	VANDPS  Y6, Y2, Y2
+	VORPS   Y3, Y1, Y1
+	VORPS   Y4, Y2, Y2
+	VMOVUPS Y1, (CX)(R10*4)
+	VMOVUPS Y2, 32(CX)(R10*4)
+	ADDQ    $0x00000010, R10
+	SUBQ    $0x00000010, R9
+	JMP     groups
+
+vectors:
+	CMPQ    R9, $0x00000008
+	JL      tail
+	VMOVUPS (DI)(R10*4), Y1
+	VCMPPS  $0x03, Y1, Y0, Y2
+	VMAXPS  Y0, Y1, Y3
+	VMAXPS  Y1, Y0, Y1
+	VANDPS  Y3, Y1, Y1
+	VORPS   Y2, Y1, Y1
+	VMOVUPS Y1, (CX)(R10*4)
+	ADDQ    $0x00000008, R10
+	SUBQ    $0x00000008, R9
+	JMP     vectors
+
+tail:
+	TESTQ   R9, R9
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R11
+	MOVQ    $0x00000020, R12
+	SUBQ    R9, R12
+	VMOVUPS (R11)(R12*4), Y1
+	LEAQ    (DI)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked267
+	VMOVUPS (DI)(R10*4), Y2
+	VANDPS  Y1, Y2, Y2
+	JMP     loaded268
+
+masked267:
+	VMASKMOVPS (DI)(R10*4), Y1, Y2
+
+loaded268:
+	VCMPPS       $0x03, Y2, Y0, Y1
+	VMAXPS       Y0, Y2, Y3
+	VMAXPS       Y2, Y0, Y0
+	VANDPS       Y3, Y0, Y0
+	VORPS        Y1, Y0, Y0
+	LEAQ         (CX)(R10*4), R10
+	TESTQ        $0x00000004, R9
+	JZ           stored269
+	VMOVUPS      X0, (R10)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, R10
+
+stored269:
+	TESTQ   $0x00000002, R9
+	JZ      stored270
+	VMOVLPS X0, (R10)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, R10
+
+stored270:
+	TESTQ  $0x00000001, R9
+	JZ     stored271
+	VMOVSS X0, (R10)
+
+stored271:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	ADDQ R8, DI
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func largerColumnBAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·largerColumnBAVX2(SB), NOSPLIT, $0-64
+	MOVQ rows+48(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ a+16(FP), BX
+	MOVQ aRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ b+32(FP), DI
+	MOVQ bRow+40(FP), R8
+	SHLQ $0x02, R8
+
+row:
+	VBROADCASTSS (DI), Y0
+	MOVQ         cols+56(FP), R9
+	XORQ         R10, R10
+
+groups:
+	CMPQ    R9, $0x00000010
+	JL      vectors
+	VMOVUPS (BX)(R10*4), Y1
+	VMOVUPS 32(BX)(R10*4), Y2
+	VCMPPS  $0x03, Y0, Y1, Y3
+	VCMPPS  $0x03, Y0, Y2, Y4
+	VMAXPS  Y1, Y0, Y5
+	VMAXPS  Y2, Y0, Y6
+	VMAXPS  Y0, Y1, Y1
+	VMAXPS  Y0, Y2, Y2
+	VANDPS  Y5, Y1, Y1
+	VANDPS  Y6, Y2, Y2
+	VORPS   Y3, Y1, Y1
+	VORPS   Y4, Y2, Y2
+	VMOVUPS Y1, (CX)(R10*4)
+	VMOVUPS Y2, 32(CX)(R10*4)
+	ADDQ    $0x00000010, R10
+	SUBQ    $0x00000010, R9
+	JMP     groups
+
+vectors:
+	CMPQ    R9, $0x00000008
+	JL      tail
+	VMOVUPS (BX)(R10*4), Y1
+	VCMPPS  $0x03, Y0, Y1, Y2
+	VMAXPS  Y1, Y0, Y3
+	VMAXPS  Y0, Y1, Y1
+	VANDPS  Y3, Y1, Y1
+	VORPS   Y2, Y1, Y1
+	VMOVUPS Y1, (CX)(R10*4)
+	ADDQ    $0x00000008, R10
+	SUBQ    $0x00000008, R9
+	JMP     vectors
+
+tail:
+	TESTQ   R9, R9
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R11
+	MOVQ    $0x00000020, R12
+	SUBQ    R9, R12
+	VMOVUPS (R11)(R12*4), Y1
+	LEAQ    (BX)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked272
+	VMOVUPS (BX)(R10*4), Y2
+	VANDPS  Y1, Y2, Y2
+	JMP     loaded273
+
+masked272:
+	VMASKMOVPS (BX)(R10*4), Y1, Y2
+
+loaded273:
+	VCMPPS       $0x03, Y0, Y2, Y1
+	VMAXPS       Y2, Y0, Y3
+	VMAXPS       Y0, Y2, Y0
+	VANDPS       Y3, Y0, Y0
+	VORPS        Y1, Y0, Y0
+	LEAQ         (CX)(R10*4), R10
+	TESTQ        $0x00000004, R9
+	JZ           stored274
+	VMOVUPS      X0, (R10)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, R10
+
+stored274:
+	TESTQ   $0x00000002, R9
+	JZ      stored275
+	VMOVLPS X0, (R10)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, R10
+
+stored275:
+	TESTQ  $0x00000001, R9
+	JZ     stored276
+	VMOVSS X0, (R10)
+
+stored276:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	ADDQ R8, DI
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func smallerAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·smallerAVX2(SB), NOSPLIT, $0-64
+	MOVQ rows+48(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ a+16(FP), BX
+	MOVQ aRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ b+32(FP), DI
+	MOVQ bRow+40(FP), R8
+	SHLQ $0x02, R8
+
+row:
+	MOVQ cols+56(FP), R9
+	XORQ R10, R10
+
+groups:
+	CMPQ    R9, $0x00000010
+	JL      vectors
+	VMOVUPS (BX)(R10*4), Y0
+	VMOVUPS 32(BX)(R10*4), Y1
+	VMOVUPS (DI)(R10*4), Y5
+	VMOVUPS 32(DI)(R10*4), Y4
+	VMINPS  Y0, Y5, Y2
+	VMINPS  Y1, Y4, Y3
+	VMINPS  Y5, Y0, Y0
+	VMINPS  Y4, Y1, Y1
+	VORPS   Y2, Y0, Y0
+	VORPS   Y3, Y1, Y1
+	VMOVUPS Y0, (CX)(R10*4)
+	VMOVUPS Y1, 32(CX)(R10*4)
+	ADDQ    $0x00000010, R10
+	SUBQ    $0x00000010, R9
+	JMP     groups
+
+vectors:
+	CMPQ    R9, $0x00000008
+	JL      tail
+	VMOVUPS (BX)(R10*4), Y0
+	VMOVUPS (DI)(R10*4), Y2
+	VMINPS  Y0, Y2, Y1
+	VMINPS  Y2, Y0, Y0
+	VORPS   Y1, Y0, Y0
+	VMOVUPS Y0, (CX)(R10*4)
+	ADDQ    $0x00000008, R10
+	SUBQ    $0x00000008, R9
+	JMP     vectors
+
+tail:
+	TESTQ   R9, R9
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R11
+	MOVQ    $0x00000020, R12
+	SUBQ    R9, R12
+	VMOVUPS (R11)(R12*4), Y0
+	LEAQ    (BX)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked277
+	VMOVUPS (BX)(R10*4), Y1
+	VANDPS  Y0, Y1, Y1
+	JMP     loaded278
+
+masked277:
+	VMASKMOVPS (BX)(R10*4), Y0, Y1
+
+loaded278:
+	LEAQ    (DI)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked279
+	VMOVUPS (DI)(R10*4), Y2
+	VANDPS  Y0, Y2, Y2
+	JMP     loaded280
+
+masked279:
+	VMASKMOVPS (DI)(R10*4), Y0, Y2
+
+loaded280:
+	VMINPS       Y1, Y2, Y0
+	VMINPS       Y2, Y1, Y1
+	VORPS        Y0, Y1, Y1
+	LEAQ         (CX)(R10*4), R10
+	TESTQ        $0x00000004, R9
+	JZ           stored281
+	VMOVUPS      X1, (R10)
+	VEXTRACTF128 $0x01, Y1, X1
+	ADDQ         $0x00000010, R10
+
+stored281:
+	TESTQ   $0x00000002, R9
+	JZ      stored282
+	VMOVLPS X1, (R10)
+	VPSRLDQ $0x08, X1, X1
+	ADDQ    $0x00000008, R10
+
+stored282:
+	TESTQ  $0x00000001, R9
+	JZ     stored283
+	VMOVSS X1, (R10)
+
+stored283:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	ADDQ R8, DI
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func smallerColumnAAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·smallerColumnAAVX2(SB), NOSPLIT, $0-64
+	MOVQ rows+48(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ a+16(FP), BX
+	MOVQ aRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ b+32(FP), DI
+	MOVQ bRow+40(FP), R8
+	SHLQ $0x02, R8
+
+row:
+	VBROADCASTSS (BX), Y0
+	MOVQ         cols+56(FP), R9
+	XORQ         R10, R10
+
+groups:
+	CMPQ    R9, $0x00000010
+	JL      vectors
+	VMOVUPS (DI)(R10*4), Y1
+	VMOVUPS 32(DI)(R10*4), Y2
+	VMINPS  Y0, Y1, Y3
+	VMINPS  Y0, Y2, Y4
+	VMINPS  Y1, Y0, Y1
+	VMINPS  Y2, Y0, Y2
+	VORPS   Y3, Y1, Y1
+	VORPS   Y4, Y2, Y2
+	VMOVUPS Y1, (CX)(R10*4)
+	VMOVUPS Y2, 32(CX)(R10*4)
+	ADDQ    $0x00000010, R10
+	SUBQ    $0x00000010, R9
+	JMP     groups
+
+vectors:
+	CMPQ    R9, $0x00000008
+	JL      tail
+	VMOVUPS (DI)(R10*4), Y1
+	VMINPS  Y0, Y1, Y2
+	VMINPS  Y1, Y0, Y1
+	VORPS   Y2, Y1, Y1
+	VMOVUPS Y1, (CX)(R10*4)
+	ADDQ    $0x00000008, R10
+	SUBQ    $0x00000008, R9
+	JMP     vectors
+
+tail:
+	TESTQ   R9, R9
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R11
+	MOVQ    $0x00000020, R12
+	SUBQ    R9, R12
+	VMOVUPS (R11)(R12*4), Y1
+	LEAQ    (DI)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked284
+	VMOVUPS (DI)(R10*4), Y2
+	VANDPS  Y1, Y2, Y2
+	JMP     loaded285
+
+masked284:
+	VMASKMOVPS (DI)(R10*4), Y1, Y2
+
+loaded285:
+	VMINPS       Y0, Y2, Y1
+	VMINPS       Y2, Y0, Y0
+	VORPS        Y1, Y0, Y0
+	LEAQ         (CX)(R10*4), R10
+	TESTQ        $0x00000004, R9
+	JZ           stored286
+	VMOVUPS      X0, (R10)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, R10
+
+stored286:
+	TESTQ   $0x00000002, R9
+	JZ      stored287
+	VMOVLPS X0, (R10)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, R10
+
+stored287:
+	TESTQ  $0x00000001, R9
+	JZ     stored288
+	VMOVSS X0, (R10)
+
+stored288:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	ADDQ R8, DI
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func smallerColumnBAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·smallerColumnBAVX2(SB), NOSPLIT, $0-64
+	MOVQ rows+48(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ a+16(FP), BX
+	MOVQ aRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ b+32(FP), DI
+	MOVQ bRow+40(FP), R8
+	SHLQ $0x02, R8
+
+row:
+	VBROADCASTSS (DI), Y0
+	MOVQ         cols+56(FP), R9
+	XORQ         R10, R10
+
+groups:
+	CMPQ    R9, $0x00000010
+	JL      vectors
+	VMOVUPS (BX)(R10*4), Y1
+	VMOVUPS 32(BX)(R10*4), Y2
+	VMINPS  Y1, Y0, Y3
+	VMINPS  Y2, Y0, Y4
+	VMINPS  Y0, Y1, Y1
+	VMINPS  Y0, Y2, Y2
+	VORPS   Y3, Y1, Y1
+	VORPS   Y4, Y2, Y2
+	VMOVUPS Y1, (CX)(R10*4)
+	VMOVUPS Y2, 32(CX)(R10*4)
+	ADDQ    $0x00000010, R10
+	SUBQ    $0x00000010, R9
+	JMP     groups
+
+vectors:
+	CMPQ    R9, $0x00000008
+	JL      tail
+	VMOVUPS (BX)(R10*4), Y1
+	VMINPS  Y1, Y0, Y2
+	VMINPS  Y0, Y1, Y1
+	VORPS   Y2, Y1, Y1
+	VMOVUPS Y1, (CX)(R10*4)
+	ADDQ    $0x00000008, R10
+	SUBQ    $0x00000008, R9
+	JMP     vectors
+
+tail:
+	TESTQ   R9, R9
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R11
+	MOVQ    $0x00000020, R12
+	SUBQ    R9, R12
+	VMOVUPS (R11)(R12*4), Y1
+	LEAQ    (BX)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked289
+	VMOVUPS (BX)(R10*4), Y2
+	VANDPS  Y1, Y2, Y2
+	JMP     loaded290
+
+masked289:
+	VMASKMOVPS (BX)(R10*4), Y1, Y2
+
+loaded290:
+	VMINPS       Y2, Y0, Y1
+	VMINPS       Y0, Y2, Y0
+	VORPS        Y1, Y0, Y0
+	LEAQ         (CX)(R10*4), R10
+	TESTQ        $0x00000004, R9
+	JZ           stored291
+	VMOVUPS      X0, (R10)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, R10
+
+stored291:
+	TESTQ   $0x00000002, R9
+	JZ      stored292
+	VMOVLPS X0, (R10)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, R10
+
+stored292:
+	TESTQ  $0x00000001, R9
+	JZ     stored293
+	VMOVSS X0, (R10)
+
+stored293:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	ADDQ R8, DI
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func isEqualAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·isEqualAVX2(SB), NOSPLIT, $0-64
+	MOVQ rows+48(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ a+16(FP), BX
+	MOVQ aRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ b+32(FP), DI
+	MOVQ bRow+40(FP), R8
+	SHLQ $0x02, R8
+
+row:
+	MOVQ cols+56(FP), R9
+	XORQ R10, R10
+
+groups:
+	CMPQ    R9, $0x00000010
+	JL      vectors
+	VMOVUPS (BX)(R10*4), Y0
+	VMOVUPS 32(BX)(R10*4), Y1
+	VMOVUPS (DI)(R10*4), Y3
+	VMOVUPS 32(DI)(R10*4), Y2
+	VCMPPS  $0x00, Y3, Y0, Y0
+	VCMPPS  $0x00, Y2, Y1, Y1
+	VANDPS  lanes_3f800000<>+0(SB), Y0, Y0
+	VANDPS  lanes_3f800000<>+0(SB), Y1, Y1
+	VMOVUPS Y0, (CX)(R10*4)
+	VMOVUPS Y1, 32(CX)(R10*4)
+	ADDQ    $0x00000010, R10
+	SUBQ    $0x00000010, R9
+	JMP     groups
+
+vectors:
+	CMPQ    R9, $0x00000008
+	JL      tail
+	VMOVUPS (BX)(R10*4), Y0
+	VMOVUPS (DI)(R10*4), Y1
+	VCMPPS  $0x00, Y1, Y0, Y0
+	VANDPS  lanes_3f800000<>+0(SB), Y0, Y0
+	VMOVUPS Y0, (CX)(R10*4)
+	ADDQ    $0x00000008, R10
+	SUBQ    $0x00000008, R9
+	JMP     vectors
+
+tail:
+	TESTQ   R9, R9
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R11
+	MOVQ    $0x00000020, R12
+	SUBQ    R9, R12
+	VMOVUPS (R11)(R12*4), Y0
+	LEAQ    (BX)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked294
+	VMOVUPS (BX)(R10*4), Y1
+	VANDPS  Y0, Y1, Y1
+	JMP     loaded295
+
+masked294:
+	VMASKMOVPS (BX)(R10*4), Y0, Y1
+
+loaded295:
+	LEAQ    (DI)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked296
+	VMOVUPS (DI)(R10*4), Y2
+	VANDPS  Y0, Y2, Y2
+	JMP     loaded297
+
+masked296:
+	VMASKMOVPS (DI)(R10*4), Y0, Y2
+
+loaded297:
+	VCMPPS       $0x00, Y2, Y1, Y0
+	VANDPS       lanes_3f800000<>+0(SB), Y0, Y0
+	LEAQ         (CX)(R10*4), R10
+	TESTQ        $0x00000004, R9
+	JZ           stored298
+	VMOVUPS      X0, (R10)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, R10
+
+stored298:
+	TESTQ   $0x00000002, R9
+	JZ      stored299
+	VMOVLPS X0, (R10)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, R10
+
+stored299:
+	TESTQ  $0x00000001, R9
+	JZ     stored300
+	VMOVSS X0, (R10)
+
+stored300:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	ADDQ R8, DI
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func isEqualColumnAAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·isEqualColumnAAVX2(SB), NOSPLIT, $0-64
+	MOVQ rows+48(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ a+16(FP), BX
+	MOVQ aRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ b+32(FP), DI
+	MOVQ bRow+40(FP), R8
+	SHLQ $0x02, R8
+
+row:
+	VBROADCASTSS (BX), Y0
+	MOVQ         cols+56(FP), R9
+	XORQ         R10, R10
+
+groups:
+	CMPQ    R9, $0x00000010
+	JL      vectors
+	VMOVUPS (DI)(R10*4), Y1
+	VMOVUPS 32(DI)(R10*4), Y2
+	VCMPPS  $0x00, Y1, Y0, Y1
+	VCMPPS  $0x00, Y2, Y0, Y2
+	VANDPS  lanes_3f800000<>+0(SB), Y1, Y1
+	VANDPS  lanes_3f800000<>+0(SB), Y2, Y2
+	VMOVUPS Y1, (CX)(R10*4)
+	VMOVUPS Y2, 32(CX)(R10*4)
+	ADDQ    $0x00000010, R10
+	SUBQ    $0x00000010, R9
+	JMP     groups
+
+vectors:
+	CMPQ    R9, $0x00000008
+	JL      tail
+	VMOVUPS (DI)(R10*4), Y1
+	VCMPPS  $0x00, Y1, Y0, Y1
+	VANDPS  lanes_3f800000<>+0(SB), Y1, Y1
+	VMOVUPS Y1, (CX)(R10*4)
+	ADDQ    $0x00000008, R10
+	SUBQ    $0x00000008, R9
+	JMP     vectors
+
+tail:
+	TESTQ   R9, R9
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R11
+	MOVQ    $0x00000020, R12
+	SUBQ    R9, R12
+	VMOVUPS (R11)(R12*4), Y1
+	LEAQ    (DI)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked301
+	VMOVUPS (DI)(R10*4), Y2
+	VANDPS  Y1, Y2, Y2
+	JMP     loaded302
+
+masked301:
+	VMASKMOVPS (DI)(R10*4), Y1, Y2
+
+loaded302:
+	VCMPPS       $0x00, Y2, Y0, Y0
+	VANDPS       lanes_3f800000<>+0(SB), Y0, Y0
+	LEAQ         (CX)(R10*4), R10
+	TESTQ        $0x00000004, R9
+	JZ           stored303
+	VMOVUPS      X0, (R10)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, R10
+
+stored303:
+	TESTQ   $0x00000002, R9
+	JZ      stored304
+	VMOVLPS X0, (R10)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, R10
+
+stored304:
+	TESTQ  $0x00000001, R9
+	JZ     stored305
+	VMOVSS X0, (R10)
+
+stored305:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	ADDQ R8, DI
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func isEqualColumnBAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·isEqualColumnBAVX2(SB), NOSPLIT, $0-64
+	MOVQ rows+48(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ a+16(FP), BX
+	MOVQ aRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ b+32(FP), DI
+	MOVQ bRow+40(FP), R8
+	SHLQ $0x02, R8
+
+row:
+	VBROADCASTSS (DI), Y0
+	MOVQ         cols+56(FP), R9
+	XORQ         R10, R10
+
+groups:
+	CMPQ    R9, $0x00000010
+	JL      vectors
+	VMOVUPS (BX)(R10*4), Y1
+	VMOVUPS 32(BX)(R10*4), Y2
+	VCMPPS  $0x00, Y0, Y1, Y1
+	VCMPPS  $0x00, Y0, Y2, Y2
+	VANDPS  lanes_3f800000<>+0(SB), Y1, Y1
+	VANDPS  lanes_3f800000<>+0(SB), Y2, Y2
+	VMOVUPS Y1, (CX)(R10*4)
+	VMOVUPS Y2, 32(CX)(R10*4)
+	ADDQ    $0x00000010, R10
+	SUBQ    $0x00000010, R9
+	JMP     groups
+
+vectors:
+	CMPQ    R9, $0x00000008
+	JL      tail
+	VMOVUPS (BX)(R10*4), Y1
+	VCMPPS  $0x00, Y0, Y1, Y1
+	VANDPS  lanes_3f800000<>+0(SB), Y1, Y1
+	VMOVUPS Y1, (CX)(R10*4)
+	ADDQ    $0x00000008, R10
+	SUBQ    $0x00000008, R9
+	JMP     vectors
+
+tail:
+	TESTQ   R9, R9
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R11
+	MOVQ    $0x00000020, R12
+	SUBQ    R9, R12
+	VMOVUPS (R11)(R12*4), Y1
+	LEAQ    (BX)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked306
+	VMOVUPS (BX)(R10*4), Y2
+	VANDPS  Y1, Y2, Y2
+	JMP     loaded307
+
+masked306:
+	VMASKMOVPS (BX)(R10*4), Y1, Y2
+
+loaded307:
+	VCMPPS       $0x00, Y0, Y2, Y0
+	VANDPS       lanes_3f800000<>+0(SB), Y0, Y0
+	LEAQ         (CX)(R10*4), R10
+	TESTQ        $0x00000004, R9
+	JZ           stored308
+	VMOVUPS      X0, (R10)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, R10
+
+stored308:
+	TESTQ   $0x00000002, R9
+	JZ      stored309
+	VMOVLPS X0, (R10)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, R10
+
+stored309:
+	TESTQ  $0x00000001, R9
+	JZ     stored310
+	VMOVSS X0, (R10)
+
+stored310:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	ADDQ R8, DI
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func isLessAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·isLessAVX2(SB), NOSPLIT, $0-64
+	MOVQ rows+48(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ a+16(FP), BX
+	MOVQ aRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ b+32(FP), DI
+	MOVQ bRow+40(FP), R8
+	SHLQ $0x02, R8
+
+row:
+	MOVQ cols+56(FP), R9
+	XORQ R10, R10
+
+groups:
+	CMPQ    R9, $0x00000010
+	JL      vectors
+	VMOVUPS (BX)(R10*4), Y0
+	VMOVUPS 32(BX)(R10*4), Y1
+	VMOVUPS (DI)(R10*4), Y3
+	VMOVUPS 32(DI)(R10*4), Y2
+	VCMPPS  $0x11, Y3, Y0, Y0
+	VCMPPS  $0x11, Y2, Y1, Y1
+	VANDPS  lanes_3f800000<>+0(SB), Y0, Y0
+	VANDPS  lanes_3f800000<>+0(SB), Y1, Y1
+	VMOVUPS Y0, (CX)(R10*4)
+	VMOVUPS Y1, 32(CX)(R10*4)
+	ADDQ    $0x00000010, R10
+	SUBQ    $0x00000010, R9
+	JMP     groups
+
+vectors:
+	CMPQ    R9, $0x00000008
+	JL      tail
+	VMOVUPS (BX)(R10*4), Y0
+	VMOVUPS (DI)(R10*4), Y1
+	VCMPPS  $0x11, Y1, Y0, Y0
+	VANDPS  lanes_3f800000<>+0(SB), Y0, Y0
+	VMOVUPS Y0, (CX)(R10*4)
+	ADDQ    $0x00000008, R10
+	SUBQ    $0x00000008, R9
+	JMP     vectors
+
+tail:
+	TESTQ   R9, R9
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R11
+	MOVQ    $0x00000020, R12
+	SUBQ    R9, R12
+	VMOVUPS (R11)(R12*4), Y0
+	LEAQ    (BX)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked311
+	VMOVUPS (BX)(R10*4), Y1
+	VANDPS  Y0, Y1, Y1
+	JMP     loaded312
+
+masked311:
+	VMASKMOVPS (BX)(R10*4), Y0, Y1
+
+loaded312:
+	LEAQ    (DI)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked313
+	VMOVUPS (DI)(R10*4), Y2
+	VANDPS  Y0, Y2, Y2
+	JMP     loaded314
+
+masked313:
+	VMASKMOVPS (DI)(R10*4), Y0, Y2
+
+loaded314:
+	VCMPPS       $0x11, Y2, Y1, Y0
+	VANDPS       lanes_3f800000<>+0(SB), Y0, Y0
+	LEAQ         (CX)(R10*4), R10
+	TESTQ        $0x00000004, R9
+	JZ           stored315
+	VMOVUPS      X0, (R10)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, R10
+
+stored315:
+	TESTQ   $0x00000002, R9
+	JZ      stored316
+	VMOVLPS X0, (R10)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, R10
+
+stored316:
+	TESTQ  $0x00000001, R9
+	JZ     stored317
+	VMOVSS X0, (R10)
+
+stored317:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	ADDQ R8, DI
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func isLessColumnAAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·isLessColumnAAVX2(SB), NOSPLIT, $0-64
+	MOVQ rows+48(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ a+16(FP), BX
+	MOVQ aRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ b+32(FP), DI
+	MOVQ bRow+40(FP), R8
+	SHLQ $0x02, R8
+
+row:
+	VBROADCASTSS (BX), Y0
+	MOVQ         cols+56(FP), R9
+	XORQ         R10, R10
+
+groups:
+	CMPQ    R9, $0x00000010
+	JL      vectors
+	VMOVUPS (DI)(R10*4), Y1
+	VMOVUPS 32(DI)(R10*4), Y2
+	VCMPPS  $0x11, Y1, Y0, Y1
+	VCMPPS  $0x11, Y2, Y0, Y2
+	VANDPS  lanes_3f800000<>+0(SB), Y1, Y1
+	VANDPS  lanes_3f800000<>+0(SB), Y2, Y2
+	VMOVUPS Y1, (CX)(R10*4)
+	VMOVUPS Y2, 32(CX)(R10*4)
+	ADDQ    $0x00000010, R10
+	SUBQ    $0x00000010, R9
+	JMP     groups
+
+vectors:
+	CMPQ    R9, $0x00000008
+	JL      tail
+	VMOVUPS (DI)(R10*4), Y1
+	VCMPPS  $0x11, Y1, Y0, Y1
+	VANDPS  lanes_3f800000<>+0(SB), Y1, Y1
+	VMOVUPS Y1, (CX)(R10*4)
+	ADDQ    $0x00000008, R10
+	SUBQ    $0x00000008, R9
+	JMP     vectors
+
+tail:
+	TESTQ   R9, R9
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R11
+	MOVQ    $0x00000020, R12
+	SUBQ    R9, R12
+	VMOVUPS (R11)(R12*4), Y1
+	LEAQ    (DI)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked318
+	VMOVUPS (DI)(R10*4), Y2
+	VANDPS  Y1, Y2, Y2
+	JMP     loaded319
+
+masked318:
+	VMASKMOVPS (DI)(R10*4), Y1, Y2
+
+loaded319:
+	VCMPPS       $0x11, Y2, Y0, Y0
+	VANDPS       lanes_3f800000<>+0(SB), Y0, Y0
+	LEAQ         (CX)(R10*4), R10
+	TESTQ        $0x00000004, R9
+	JZ           stored320
+	VMOVUPS      X0, (R10)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, R10
+
+stored320:
+	TESTQ   $0x00000002, R9
+	JZ      stored321
+	VMOVLPS X0, (R10)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, R10
+
+stored321:
+	TESTQ  $0x00000001, R9
+	JZ     stored322
+	VMOVSS X0, (R10)
+
+stored322:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	ADDQ R8, DI
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func isLessColumnBAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·isLessColumnBAVX2(SB), NOSPLIT, $0-64
+	MOVQ rows+48(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ a+16(FP), BX
+	MOVQ aRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ b+32(FP), DI
+	MOVQ bRow+40(FP), R8
+	SHLQ $0x02, R8
+
+row:
+	VBROADCASTSS (DI), Y0
+	MOVQ         cols+56(FP), R9
+	XORQ         R10, R10
+
+groups:
+	CMPQ    R9, $0x00000010
+	JL      vectors
+	VMOVUPS (BX)(R10*4), Y1
+	VMOVUPS 32(BX)(R10*4), Y2
+	VCMPPS  $0x11, Y0, Y1, Y1
+	VCMPPS  $0x11, Y0, Y2, Y2
+	VANDPS  lanes_3f800000<>+0(SB), Y1, Y1
+	VANDPS  lanes_3f800000<>+0(SB), Y2, Y2
+	VMOVUPS Y1, (CX)(R10*4)
+	VMOVUPS Y2, 32(CX)(R10*4)
+	ADDQ    $0x00000010, R10
+	SUBQ    $0x00000010, R9
+	JMP     groups
+
+vectors:
+	CMPQ    R9, $0x00000008
+	JL      tail
+	VMOVUPS (BX)(R10*4), Y1
+	VCMPPS  $0x11, Y0, Y1, Y1
+	VANDPS  lanes_3f800000<>+0(SB), Y1, Y1
+	VMOVUPS Y1, (CX)(R10*4)
+	ADDQ    $0x00000008, R10
+	SUBQ    $0x00000008, R9
+	JMP     vectors
+
+tail:
+	TESTQ   R9, R9
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R11
+	MOVQ    $0x00000020, R12
+	SUBQ    R9, R12
+	VMOVUPS (R11)(R12*4), Y1
+	LEAQ    (BX)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked323
+	VMOVUPS (BX)(R10*4), Y2
+	VANDPS  Y1, Y2, Y2
+	JMP     loaded324
+
+masked323:
+	VMASKMOVPS (BX)(R10*4), Y1, Y2
+
+loaded324:
+	VCMPPS       $0x11, Y0, Y2, Y0
+	VANDPS       lanes_3f800000<>+0(SB), Y0, Y0
+	LEAQ         (CX)(R10*4), R10
+	TESTQ        $0x00000004, R9
+	JZ           stored325
+	VMOVUPS      X0, (R10)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, R10
+
+stored325:
+	TESTQ   $0x00000002, R9
+	JZ      stored326
+	VMOVLPS X0, (R10)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, R10
+
+stored326:
+	TESTQ  $0x00000001, R9
+	JZ     stored327
+	VMOVSS X0, (R10)
+
+stored327:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	ADDQ R8, DI
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func isAtMostAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·isAtMostAVX2(SB), NOSPLIT, $0-64
+	MOVQ rows+48(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ a+16(FP), BX
+	MOVQ aRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ b+32(FP), DI
+	MOVQ bRow+40(FP), R8
+	SHLQ $0x02, R8
+
+row:
+	MOVQ cols+56(FP), R9
+	XORQ R10, R10
+
+groups:
+	CMPQ    R9, $0x00000010
+	JL      vectors
+	VMOVUPS (BX)(R10*4), Y0
+	VMOVUPS 32(BX)(R10*4), Y1
+	VMOVUPS (DI)(R10*4), Y3
+	VMOVUPS 32(DI)(R10*4), Y2
+	VCMPPS  $0x12, Y3, Y0, Y0
+	VCMPPS  $0x12, Y2, Y1, Y1
+	VANDPS  lanes_3f800000<>+0(SB), Y0, Y0
+	VANDPS  lanes_3f800000<>+0(SB), Y1, Y1
+	VMOVUPS Y0, (CX)(R10*4)
+	VMOVUPS Y1, 32(CX)(R10*4)
+	ADDQ    $0x00000010, R10
+	SUBQ    $0x00000010, R9
+	JMP     groups
+
+vectors:
+	CMPQ    R9, $0x00000008
+	JL      tail
+	VMOVUPS (BX)(R10*4), Y0
+	VMOVUPS (DI)(R10*4), Y1
+	VCMPPS  $0x12, Y1, Y0, Y0
+	VANDPS  lanes_3f800000<>+0(SB), Y0, Y0
+	VMOVUPS Y0, (CX)(R10*4)
+	ADDQ    $0x00000008, R10
+	SUBQ    $0x00000008, R9
+	JMP     vectors
+
+tail:
+	TESTQ   R9, R9
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R11
+	MOVQ    $0x00000020, R12
+	SUBQ    R9, R12
+	VMOVUPS (R11)(R12*4), Y0
+	LEAQ    (BX)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked328
+	VMOVUPS (BX)(R10*4), Y1
+	VANDPS  Y0, Y1, Y1
+	JMP     loaded329
+
+masked328:
+	VMASKMOVPS (BX)(R10*4), Y0, Y1
+
+loaded329:
+	LEAQ    (DI)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked330
+	VMOVUPS (DI)(R10*4), Y2
+	VANDPS  Y0, Y2, Y2
+	JMP     loaded331
+
+masked330:
+	VMASKMOVPS (DI)(R10*4), Y0, Y2
+
+loaded331:
+	VCMPPS       $0x12, Y2, Y1, Y0
+	VANDPS       lanes_3f800000<>+0(SB), Y0, Y0
+	LEAQ         (CX)(R10*4), R10
+	TESTQ        $0x00000004, R9
+	JZ           stored332
+	VMOVUPS      X0, (R10)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, R10
+
+stored332:
+	TESTQ   $0x00000002, R9
+	JZ      stored333
+	VMOVLPS X0, (R10)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, R10
+
+stored333:
+	TESTQ  $0x00000001, R9
+	JZ     stored334
+	VMOVSS X0, (R10)
+
+stored334:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	ADDQ R8, DI
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func isAtMostColumnAAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·isAtMostColumnAAVX2(SB), NOSPLIT, $0-64
+	MOVQ rows+48(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ a+16(FP), BX
+	MOVQ aRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ b+32(FP), DI
+	MOVQ bRow+40(FP), R8
+	SHLQ $0x02, R8
+
+row:
+	VBROADCASTSS (BX), Y0
+	MOVQ         cols+56(FP), R9
+	XORQ         R10, R10
+
+groups:
+	CMPQ    R9, $0x00000010
+	JL      vectors
+	VMOVUPS (DI)(R10*4), Y1
+	VMOVUPS 32(DI)(R10*4), Y2
+	VCMPPS  $0x12, Y1, Y0, Y1
+	VCMPPS  $0x12, Y2, Y0, Y2
+	VANDPS  lanes_3f800000<>+0(SB), Y1, Y1
+	VANDPS  lanes_3f800000<>+0(SB), Y2, Y2
+	VMOVUPS Y1, (CX)(R10*4)
+	VMOVUPS Y2, 32(CX)(R10*4)
+	ADDQ    $0x00000010, R10
+	SUBQ    $0x00000010, R9
+	JMP     groups
+
+vectors:
+	CMPQ    R9, $0x00000008
+	JL      tail
+	VMOVUPS (DI)(R10*4), Y1
+	VCMPPS  $0x12, Y1, Y0, Y1
+	VANDPS  lanes_3f800000<>+0(SB), Y1, Y1
+	VMOVUPS Y1, (CX)(R10*4)
+	ADDQ    $0x00000008, R10
+	SUBQ    $0x00000008, R9
+	JMP     vectors
+
+tail:
+	TESTQ   R9, R9
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R11
+	MOVQ    $0x00000020, R12
+	SUBQ    R9, R12
+	VMOVUPS (R11)(R12*4), Y1
+	LEAQ    (DI)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked335
+	VMOVUPS (DI)(R10*4), Y2
+	VANDPS  Y1, Y2, Y2
+	JMP     loaded336
+
+masked335:
+	VMASKMOVPS (DI)(R10*4), Y1, Y2
+
+loaded336:
+	VCMPPS       $0x12, Y2, Y0, Y0
+	VANDPS       lanes_3f800000<>+0(SB), Y0, Y0
+	LEAQ         (CX)(R10*4), R10
+	TESTQ        $0x00000004, R9
+	JZ           stored337
+	VMOVUPS      X0, (R10)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, R10
+
+stored337:
+	TESTQ   $0x00000002, R9
+	JZ      stored338
+	VMOVLPS X0, (R10)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, R10
+
+stored338:
+	TESTQ  $0x00000001, R9
+	JZ     stored339
+	VMOVSS X0, (R10)
+
+stored339:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	ADDQ R8, DI
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func isAtMostColumnBAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·isAtMostColumnBAVX2(SB), NOSPLIT, $0-64
+	MOVQ rows+48(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ a+16(FP), BX
+	MOVQ aRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ b+32(FP), DI
+	MOVQ bRow+40(FP), R8
+	SHLQ $0x02, R8
+
+row:
+	VBROADCASTSS (DI), Y0
+	MOVQ         cols+56(FP), R9
+	XORQ         R10, R10
+
+groups:
+	CMPQ    R9, $0x00000010
+	JL      vectors
+	VMOVUPS (BX)(R10*4), Y1
+	VMOVUPS 32(BX)(R10*4), Y2
+	VCMPPS  $0x12, Y0, Y1, Y1
+	VCMPPS  $0x12, Y0, Y2, Y2
+	VANDPS  lanes_3f800000<>+0(SB), Y1, Y1
+	VANDPS  lanes_3f800000<>+0(SB), Y2, Y2
+	VMOVUPS Y1, (CX)(R10*4)
+	VMOVUPS Y2, 32(CX)(R10*4)
+	ADDQ    $0x00000010, R10
+	SUBQ    $0x00000010, R9
+	JMP     groups
+
+vectors:
+	CMPQ    R9, $0x00000008
+	JL      tail
+	VMOVUPS (BX)(R10*4), Y1
+	VCMPPS  $0x12, Y0, Y1, Y1
+	VANDPS  lanes_3f800000<>+0(SB), Y1, Y1
+	VMOVUPS Y1, (CX)(R10*4)
+	ADDQ    $0x00000008, R10
+	SUBQ    $0x00000008, R9
+	JMP     vectors
+
+tail:
+	TESTQ   R9, R9
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R11
+	MOVQ    $0x00000020, R12
+	SUBQ    R9, R12
+	VMOVUPS (R11)(R12*4), Y1
+	LEAQ    (BX)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked340
+	VMOVUPS (BX)(R10*4), Y2
+	VANDPS  Y1, Y2, Y2
+	JMP     loaded341
+
+masked340:
+	VMASKMOVPS (BX)(R10*4), Y1, Y2
+
+loaded341:
+	VCMPPS       $0x12, Y0, Y2, Y0
+	VANDPS       lanes_3f800000<>+0(SB), Y0, Y0
+	LEAQ         (CX)(R10*4), R10
+	TESTQ        $0x00000004, R9
+	JZ           stored342
+	VMOVUPS      X0, (R10)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, R10
+
+stored342:
+	TESTQ   $0x00000002, R9
+	JZ      stored343
+	VMOVLPS X0, (R10)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, R10
+
+stored343:
+	TESTQ  $0x00000001, R9
+	JZ     stored344
+	VMOVSS X0, (R10)
+
+stored344:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	ADDQ R8, DI
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func keepIfAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·keepIfAVX2(SB), NOSPLIT, $0-64
+	MOVQ rows+48(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ a+16(FP), BX
+	MOVQ aRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ b+32(FP), DI
+	MOVQ bRow+40(FP), R8
+	SHLQ $0x02, R8
+
+row:
+	MOVQ cols+56(FP), R9
+	XORQ R10, R10
+
+groups:
+	CMPQ      R9, $0x00000010
+	JL        vectors
+	VMOVUPS   (BX)(R10*4), Y2
+	VMOVUPS   32(BX)(R10*4), Y3
+	VMOVUPS   (DI)(R10*4), Y0
+	VMOVUPS   32(DI)(R10*4), Y1
+	VCMPPS    $0x00, lanes_00000000<>+0(SB), Y0, Y0
+	VCMPPS    $0x00, lanes_00000000<>+0(SB), Y1, Y1
+	VBLENDVPS Y0, lanes_80000000<>+0(SB), Y2, Y0
+	VBLENDVPS Y1, lanes_80000000<>+0(SB), Y3, Y1
+	VMOVUPS   Y0, (CX)(R10*4)
+	VMOVUPS   Y1, 32(CX)(R10*4)
+	ADDQ      $0x00000010, R10
+	SUBQ      $0x00000010, R9
+	JMP       groups
+
+vectors:
+	CMPQ      R9, $0x00000008
+	JL        tail
+	VMOVUPS   (BX)(R10*4), Y1
+	VMOVUPS   (DI)(R10*4), Y0
+	VCMPPS    $0x00, lanes_00000000<>+0(SB), Y0, Y0
+	VBLENDVPS Y0, lanes_80000000<>+0(SB), Y1, Y0
+	VMOVUPS   Y0, (CX)(R10*4)
+	ADDQ      $0x00000008, R10
+	SUBQ      $0x00000008, R9
+	JMP       vectors
+
+tail:
+	TESTQ   R9, R9
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R11
+	MOVQ    $0x00000020, R12
+	SUBQ    R9, R12
+	VMOVUPS (R11)(R12*4), Y0
+	LEAQ    (BX)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked345
+	VMOVUPS (BX)(R10*4), Y1
+	VANDPS  Y0, Y1, Y1
+	JMP     loaded346
+
+masked345:
+	VMASKMOVPS (BX)(R10*4), Y0, Y1
+
+loaded346:
+	LEAQ    (DI)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked347
+	VMOVUPS (DI)(R10*4), Y2
+	VANDPS  Y0, Y2, Y2
+	JMP     loaded348
+
+masked347:
+	VMASKMOVPS (DI)(R10*4), Y0, Y2
+
+loaded348:
+	VCMPPS       $0x00, lanes_00000000<>+0(SB), Y2, Y0
+	VBLENDVPS    Y0, lanes_80000000<>+0(SB), Y1, Y0
+	LEAQ         (CX)(R10*4), R10
+	TESTQ        $0x00000004, R9
+	JZ           stored349
+	VMOVUPS      X0, (R10)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, R10
+
+stored349:
+	TESTQ   $0x00000002, R9
+	JZ      stored350
+	VMOVLPS X0, (R10)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, R10
+
+stored350:
+	TESTQ  $0x00000001, R9
+	JZ     stored351
+	VMOVSS X0, (R10)
+
+stored351:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	ADDQ R8, DI
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+DATA lanes_00000000<>+0(SB)/4, $0x00000000
+DATA lanes_00000000<>+4(SB)/4, $0x00000000
+DATA lanes_00000000<>+8(SB)/4, $0x00000000
+DATA lanes_00000000<>+12(SB)/4, $0x00000000
+DATA lanes_00000000<>+16(SB)/4, $0x00000000
+DATA lanes_00000000<>+20(SB)/4, $0x00000000
+DATA lanes_00000000<>+24(SB)/4, $0x00000000
+DATA lanes_00000000<>+28(SB)/4, $0x00000000
+GLOBL lanes_00000000<>(SB), RODATA|NOPTR, $32
+
+// func keepIfColumnAAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·keepIfColumnAAVX2(SB), NOSPLIT, $0-64
+	MOVQ rows+48(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ a+16(FP), BX
+	MOVQ aRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ b+32(FP), DI
+	MOVQ bRow+40(FP), R8
+	SHLQ $0x02, R8
+
+row:
+	VBROADCASTSS (BX), Y0
+	MOVQ         cols+56(FP), R9
+	XORQ         R10, R10
+
+groups:
+	CMPQ      R9, $0x00000010
+	JL        vectors
+	VMOVUPS   (DI)(R10*4), Y1
+	VMOVUPS   32(DI)(R10*4), Y2
+	VCMPPS    $0x00, lanes_00000000<>+0(SB), Y1, Y1
+	VCMPPS    $0x00, lanes_00000000<>+0(SB), Y2, Y2
+	VBLENDVPS Y1, lanes_80000000<>+0(SB), Y0, Y1
+	VBLENDVPS Y2, lanes_80000000<>+0(SB), Y0, Y2
+	VMOVUPS   Y1, (CX)(R10*4)
+	VMOVUPS   Y2, 32(CX)(R10*4)
+	ADDQ      $0x00000010, R10
+	SUBQ      $0x00000010, R9
+	JMP       groups
+
+vectors:
+	CMPQ      R9, $0x00000008
+	JL        tail
+	VMOVUPS   (DI)(R10*4), Y1
+	VCMPPS    $0x00, lanes_00000000<>+0(SB), Y1, Y1
+	VBLENDVPS Y1, lanes_80000000<>+0(SB), Y0, Y1
+	VMOVUPS   Y1, (CX)(R10*4)
+	ADDQ      $0x00000008, R10
+	SUBQ      $0x00000008, R9
+	JMP       vectors
+
+tail:
+	TESTQ   R9, R9
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R11
+	MOVQ    $0x00000020, R12
+	SUBQ    R9, R12
+	VMOVUPS (R11)(R12*4), Y1
+	LEAQ    (DI)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked352
+	VMOVUPS (DI)(R10*4), Y2
+	VANDPS  Y1, Y2, Y2
+	JMP     loaded353
+
+masked352:
+	VMASKMOVPS (DI)(R10*4), Y1, Y2
+
+loaded353:
+	VCMPPS       $0x00, lanes_00000000<>+0(SB), Y2, Y1
+	VBLENDVPS    Y1, lanes_80000000<>+0(SB), Y0, Y1
+	LEAQ         (CX)(R10*4), R10
+	TESTQ        $0x00000004, R9
+	JZ           stored354
+	VMOVUPS      X1, (R10)
+	VEXTRACTF128 $0x01, Y1, X1
+	ADDQ         $0x00000010, R10
+
+stored354:
+	TESTQ   $0x00000002, R9
+	JZ      stored355
+	VMOVLPS X1, (R10)
+	VPSRLDQ $0x08, X1, X1
+	ADDQ    $0x00000008, R10
+
+stored355:
+	TESTQ  $0x00000001, R9
+	JZ     stored356
+	VMOVSS X1, (R10)
+
+stored356:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	ADDQ R8, DI
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func keepIfColumnBAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·keepIfColumnBAVX2(SB), NOSPLIT, $0-64
+	MOVQ rows+48(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ a+16(FP), BX
+	MOVQ aRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ b+32(FP), DI
+	MOVQ bRow+40(FP), R8
+	SHLQ $0x02, R8
+
+row:
+	VBROADCASTSS (DI), Y0
+	MOVQ         cols+56(FP), R9
+	XORQ         R10, R10
+
+groups:
+	CMPQ      R9, $0x00000010
+	JL        vectors
+	VMOVUPS   (BX)(R10*4), Y3
+	VMOVUPS   32(BX)(R10*4), Y4
+	VCMPPS    $0x00, lanes_00000000<>+0(SB), Y0, Y1
+	VCMPPS    $0x00, lanes_00000000<>+0(SB), Y0, Y2
+	VBLENDVPS Y1, lanes_80000000<>+0(SB), Y3, Y1
+	VBLENDVPS Y2, lanes_80000000<>+0(SB), Y4, Y2
+	VMOVUPS   Y1, (CX)(R10*4)
+	VMOVUPS   Y2, 32(CX)(R10*4)
+	ADDQ      $0x00000010, R10
+	SUBQ      $0x00000010, R9
+	JMP       groups
+
+vectors:
+	CMPQ      R9, $0x00000008
+	JL        tail
+	VMOVUPS   (BX)(R10*4), Y2
+	VCMPPS    $0x00, lanes_00000000<>+0(SB), Y0, Y1
+	VBLENDVPS Y1, lanes_80000000<>+0(SB), Y2, Y1
+	VMOVUPS   Y1, (CX)(R10*4)
+	ADDQ      $0x00000008, R10
+	SUBQ      $0x00000008, R9
+	JMP       vectors
+
+tail:
+	TESTQ   R9, R9
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R11
+	MOVQ    $0x00000020, R12
+	SUBQ    R9, R12
+	VMOVUPS (R11)(R12*4), Y1
+	LEAQ    (BX)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked357
+	VMOVUPS (BX)(R10*4), Y2
+	VANDPS  Y1, Y2, Y2
+	JMP     loaded358
+
+masked357:
+	VMASKMOVPS (BX)(R10*4), Y1, Y2
+
+loaded358:
+	VCMPPS       $0x00, lanes_00000000<>+0(SB), Y0, Y0
+	VBLENDVPS    Y0, lanes_80000000<>+0(SB), Y2, Y0
+	LEAQ         (CX)(R10*4), R10
+	TESTQ        $0x00000004, R9
+	JZ           stored359
+	VMOVUPS      X0, (R10)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, R10
+
+stored359:
+	TESTQ   $0x00000002, R9
+	JZ      stored360
+	VMOVLPS X0, (R10)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, R10
+
+stored360:
+	TESTQ  $0x00000001, R9
+	JZ     stored361
+	VMOVSS X0, (R10)
+
+stored361:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	ADDQ R8, DI
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func multiplyAddRowsAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+// Requires: AVX, FMA3
+TEXT ·multiplyAddRowsAVX2(SB), NOSPLIT, $0-64
+	MOVQ rows+48(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ a+16(FP), BX
+	MOVQ aRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ b+32(FP), DI
+	MOVQ bRow+40(FP), R8
+	SHLQ $0x02, R8
+
+row:
+	MOVQ cols+56(FP), R9
+	XORQ R10, R10
+
+groups:
+	CMPQ        R9, $0x00000010
+	JL          vectors
+	VMOVUPS     (CX)(R10*4), Y0
+	VMOVUPS     32(CX)(R10*4), Y1
+	VMOVUPS     (BX)(R10*4), Y2
+	VMOVUPS     32(BX)(R10*4), Y3
+	VMOVUPS     (DI)(R10*4), Y4
+	VMOVUPS     32(DI)(R10*4), Y5
+	VFMADD231PS Y4, Y2, Y0
+	VFMADD231PS Y5, Y3, Y1
+	VMOVUPS     Y0, (CX)(R10*4)
+	VMOVUPS     Y1, 32(CX)(R10*4)
+	ADDQ        $0x00000010, R10
+	SUBQ        $0x00000010, R9
+	JMP         groups
+
+vectors:
+	CMPQ        R9, $0x00000008
+	JL          tail
+	VMOVUPS     (CX)(R10*4), Y0
+	VMOVUPS     (BX)(R10*4), Y1
+	VMOVUPS     (DI)(R10*4), Y2
+	VFMADD231PS Y2, Y1, Y0
+	VMOVUPS     Y0, (CX)(R10*4)
+	ADDQ        $0x00000008, R10
+	SUBQ        $0x00000008, R9
+	JMP         vectors
+
+tail:
+	TESTQ   R9, R9
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R11
+	MOVQ    $0x00000020, R12
+	SUBQ    R9, R12
+	VMOVUPS (R11)(R12*4), Y0
+	LEAQ    (CX)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked362
+	VMOVUPS (CX)(R10*4), Y1
+	VANDPS  Y0, Y1, Y1
+	JMP     loaded363
+
+masked362:
+	VMASKMOVPS (CX)(R10*4), Y0, Y1
+
+loaded363:
+	LEAQ    (BX)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked364
+	VMOVUPS (BX)(R10*4), Y2
+	VANDPS  Y0, Y2, Y2
+	JMP     loaded365
+
+masked364:
+	VMASKMOVPS (BX)(R10*4), Y0, Y2
+
+loaded365:
+	LEAQ    (DI)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked366
+	VMOVUPS (DI)(R10*4), Y3
+	VANDPS  Y0, Y3, Y3
+	JMP     loaded367
+
+masked366:
+	VMASKMOVPS (DI)(R10*4), Y0, Y3
+
+loaded367:
+	VFMADD231PS  Y3, Y2, Y1
+	LEAQ         (CX)(R10*4), R10
+	TESTQ        $0x00000004, R9
+	JZ           stored368
+	VMOVUPS      X1, (R10)
+	VEXTRACTF128 $0x01, Y1, X1
+	ADDQ         $0x00000010, R10
+
+stored368:
+	TESTQ   $0x00000002, R9
+	JZ      stored369
+	VMOVLPS X1, (R10)
+	VPSRLDQ $0x08, X1, X1
+	ADDQ    $0x00000008, R10
+
+stored369:
+	TESTQ  $0x00000001, R9
+	JZ     stored370
+	VMOVSS X1, (R10)
+
+stored370:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	ADDQ R8, DI
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
 // func addPairsAVX2(logits []float32, sums *float32, table *float32, indices *uint32, categories int, vectors int)
 // Requires: AVX
 TEXT ·addPairsAVX2(SB), NOSPLIT, $0-64
@@ -2734,7 +5854,7 @@ vectors1:
 	VXORPS Y2, Y2, Y2
 	MOVQ   categories+48(FP), DI
 
-category192:
+category371:
 	MOVLQZX      (BX), R8
 	IMUL3Q       $0x00000024, R8, R8
 	VADDSS       (DX)(R8*1), X0, X0
@@ -2750,7 +5870,7 @@ category192:
 	VADDSS       X3, X1, X1
 	ADDQ         $0x04, BX
 	DECQ         DI
-	JNZ          category192
+	JNZ          category371
 	VMOVUPS      Y2, (CX)
 	VMULPS       Y2, Y2, Y2
 	VEXTRACTF128 $0x01, Y2, X3
@@ -2777,7 +5897,7 @@ vectors2:
 	VXORPS Y3, Y3, Y3
 	MOVQ   categories+48(FP), DI
 
-category193:
+category372:
 	MOVLQZX      (BX), R8
 	IMUL3Q       $0x00000044, R8, R8
 	VADDSS       (DX)(R8*1), X0, X0
@@ -2797,7 +5917,7 @@ category193:
 	VADDSS       X4, X1, X1
 	ADDQ         $0x04, BX
 	DECQ         DI
-	JNZ          category193
+	JNZ          category372
 	VMOVUPS      Y2, (CX)
 	VMOVUPS      Y3, 32(CX)
 	VMULPS       Y2, Y2, Y2
@@ -2828,7 +5948,7 @@ vectors3:
 	VXORPS Y4, Y4, Y4
 	MOVQ   categories+48(FP), DI
 
-category194:
+category373:
 	MOVLQZX      (BX), R8
 	IMUL3Q       $0x00000064, R8, R8
 	VADDSS       (DX)(R8*1), X0, X0
@@ -2852,7 +5972,7 @@ category194:
 	VADDSS       X5, X1, X1
 	ADDQ         $0x04, BX
 	DECQ         DI
-	JNZ          category194
+	JNZ          category373
 	VMOVUPS      Y2, (CX)
 	VMOVUPS      Y3, 32(CX)
 	VMOVUPS      Y4, 64(CX)
@@ -2887,7 +6007,7 @@ vectors4:
 	VXORPS Y5, Y5, Y5
 	MOVQ   categories+48(FP), DI
 
-category195:
+category374:
 	MOVLQZX      (BX), R8
 	IMUL3Q       $0x00000084, R8, R8
 	VADDSS       (DX)(R8*1), X0, X0
@@ -2915,7 +6035,7 @@ category195:
 	VADDSS       X6, X1, X1
 	ADDQ         $0x04, BX
 	DECQ         DI
-	JNZ          category195
+	JNZ          category374
 	VMOVUPS      Y2, (CX)
 	VMOVUPS      Y3, 32(CX)
 	VMOVUPS      Y4, 64(CX)
@@ -2976,7 +6096,7 @@ vectors1:
 	VMOVUPS      (DX), Y1
 	MOVQ         categories+48(FP), R8
 
-category196:
+category375:
 	MOVLQZX      (SI), R9
 	IMUL3Q       $0x00000024, R9, R9
 	VADDSS       (AX)(R9*1), X0, X2
@@ -2987,7 +6107,7 @@ category196:
 	VMOVUPS      Y2, 4(AX)(R9*1)
 	ADDQ         $0x04, SI
 	DECQ         R8
-	JNZ          category196
+	JNZ          category375
 	ADDQ         $0x04, CX
 	ADDQ         $0x00000020, DX
 	DECQ         DI
@@ -3001,7 +6121,7 @@ vectors2:
 	VMOVUPS      32(DX), Y2
 	MOVQ         categories+48(FP), R8
 
-category197:
+category376:
 	MOVLQZX      (SI), R9
 	IMUL3Q       $0x00000044, R9, R9
 	VADDSS       (AX)(R9*1), X0, X3
@@ -3016,7 +6136,7 @@ category197:
 	VMOVUPS      Y3, 36(AX)(R9*1)
 	ADDQ         $0x04, SI
 	DECQ         R8
-	JNZ          category197
+	JNZ          category376
 	ADDQ         $0x04, CX
 	ADDQ         $0x00000040, DX
 	DECQ         DI
@@ -3031,7 +6151,7 @@ vectors3:
 	VMOVUPS      64(DX), Y3
 	MOVQ         categories+48(FP), R8
 
-category198:
+category377:
 	MOVLQZX      (SI), R9
 	IMUL3Q       $0x00000064, R9, R9
 	VADDSS       (AX)(R9*1), X0, X4
@@ -3050,7 +6170,7 @@ category198:
 	VMOVUPS      Y4, 68(AX)(R9*1)
 	ADDQ         $0x04, SI
 	DECQ         R8
-	JNZ          category198
+	JNZ          category377
 	ADDQ         $0x04, CX
 	ADDQ         $0x00000060, DX
 	DECQ         DI
@@ -3066,7 +6186,7 @@ vectors4:
 	VMOVUPS      96(DX), Y4
 	MOVQ         categories+48(FP), R8
 
-category199:
+category378:
 	MOVLQZX      (SI), R9
 	IMUL3Q       $0x00000084, R9, R9
 	VADDSS       (AX)(R9*1), X0, X5
@@ -3089,7 +6209,7 @@ category199:
 	VMOVUPS      Y5, 100(AX)(R9*1)
 	ADDQ         $0x04, SI
 	DECQ         R8
-	JNZ          category199
+	JNZ          category378
 	ADDQ         $0x04, CX
 	ADDQ         $0x00000080, DX
 	DECQ         DI
@@ -3265,15 +6385,15 @@ tail:
 	LEAQ    (DX)(BX*4), SI
 	ANDQ    $0x00000fff, SI
 	CMPQ    SI, $0x00000fe0
-	JA      masked200
+	JA      masked379
 	VMOVUPS (DX)(BX*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded201
+	JMP     loaded380
 
-masked200:
+masked379:
 	VMASKMOVPS (DX)(BX*4), Y0, Y1
 
-loaded201:
+loaded380:
 	VMOVAPS Y1, Y0
 
 	// Clamp. A NaN propagates because it is the second source.
@@ -3312,24 +6432,24 @@ loaded201:
 	VMULPS       Y1, Y0, Y0
 	LEAQ         (CX)(BX*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored202
+	JZ           stored381
 	VMOVUPS      X0, (CX)
 	VEXTRACTF128 $0x01, Y0, X0
 	ADDQ         $0x00000010, CX
 
-stored202:
+stored381:
 	TESTQ   $0x00000002, AX
-	JZ      stored203
+	JZ      stored382
 	VMOVLPS X0, (CX)
 	VPSRLDQ $0x08, X0, X0
 	ADDQ    $0x00000008, CX
 
-stored203:
+stored382:
 	TESTQ  $0x00000001, AX
-	JZ     stored204
+	JZ     stored383
 	VMOVSS X0, (CX)
 
-stored204:
+stored383:
 done:
 	VZEROUPPER
 	RET
@@ -3611,15 +6731,15 @@ tail:
 	LEAQ    (DX)(BX*4), SI
 	ANDQ    $0x00000fff, SI
 	CMPQ    SI, $0x00000fe0
-	JA      masked205
+	JA      masked384
 	VMOVUPS (DX)(BX*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded206
+	JMP     loaded385
 
-masked205:
+masked384:
 	VMASKMOVPS (DX)(BX*4), Y0, Y1
 
-loaded206:
+loaded385:
 	VMOVAPS Y1, Y0
 
 	// Scale denormal numbers by 2^23.
@@ -3665,24 +6785,24 @@ loaded206:
 	VORPS        Y1, Y3, Y0
 	LEAQ         (CX)(BX*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored207
+	JZ           stored386
 	VMOVUPS      X0, (CX)
 	VEXTRACTF128 $0x01, Y0, X0
 	ADDQ         $0x00000010, CX
 
-stored207:
+stored386:
 	TESTQ   $0x00000002, AX
-	JZ      stored208
+	JZ      stored387
 	VMOVLPS X0, (CX)
 	VPSRLDQ $0x08, X0, X0
 	ADDQ    $0x00000008, CX
 
-stored208:
+stored387:
 	TESTQ  $0x00000001, AX
-	JZ     stored209
+	JZ     stored388
 	VMOVSS X0, (CX)
 
-stored209:
+stored388:
 done:
 	VZEROUPPER
 	RET
@@ -3979,15 +7099,15 @@ tail:
 	LEAQ    (DX)(BX*4), SI
 	ANDQ    $0x00000fff, SI
 	CMPQ    SI, $0x00000fe0
-	JA      masked210
+	JA      masked389
 	VMOVUPS (DX)(BX*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded211
+	JMP     loaded390
 
-masked210:
+masked389:
 	VMASKMOVPS (DX)(BX*4), Y0, Y1
 
-loaded211:
+loaded390:
 	VMOVAPS Y1, Y0
 
 	// y = max(-2|x|, -40). A NaN propagates because it is the second source.
@@ -4028,24 +7148,24 @@ loaded211:
 	VORPS        Y1, Y3, Y0
 	LEAQ         (CX)(BX*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored212
+	JZ           stored391
 	VMOVUPS      X0, (CX)
 	VEXTRACTF128 $0x01, Y0, X0
 	ADDQ         $0x00000010, CX
 
-stored212:
+stored391:
 	TESTQ   $0x00000002, AX
-	JZ      stored213
+	JZ      stored392
 	VMOVLPS X0, (CX)
 	VPSRLDQ $0x08, X0, X0
 	ADDQ    $0x00000008, CX
 
-stored213:
+stored392:
 	TESTQ  $0x00000001, AX
-	JZ     stored214
+	JZ     stored393
 	VMOVSS X0, (CX)
 
-stored214:
+stored393:
 done:
 	VZEROUPPER
 	RET
@@ -4243,15 +7363,15 @@ tail:
 	LEAQ    (DX)(BX*4), SI
 	ANDQ    $0x00000fff, SI
 	CMPQ    SI, $0x00000fe0
-	JA      masked215
+	JA      masked394
 	VMOVUPS (DX)(BX*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded216
+	JMP     loaded395
 
-masked215:
+masked394:
 	VMASKMOVPS (DX)(BX*4), Y0, Y1
 
-loaded216:
+loaded395:
 	VMOVAPS Y1, Y0
 	VORPS   lanes_80000000<>+0(SB), Y0, Y1
 
@@ -4299,24 +7419,450 @@ loaded216:
 	VDIVPS       Y1, Y2, Y0
 	LEAQ         (CX)(BX*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored217
+	JZ           stored396
 	VMOVUPS      X0, (CX)
 	VEXTRACTF128 $0x01, Y0, X0
 	ADDQ         $0x00000010, CX
 
-stored217:
+stored396:
 	TESTQ   $0x00000002, AX
-	JZ      stored218
+	JZ      stored397
 	VMOVLPS X0, (CX)
 	VPSRLDQ $0x08, X0, X0
 	ADDQ    $0x00000008, CX
 
-stored218:
+stored397:
 	TESTQ  $0x00000001, AX
-	JZ     stored219
+	JZ     stored398
 	VMOVSS X0, (CX)
 
-stored219:
+stored398:
+done:
+	VZEROUPPER
+	RET
+
+// func erfAVX2(dst []float32, src []float32)
+// Requires: AVX, AVX2, FMA3
+TEXT ·erfAVX2(SB), NOSPLIT, $0-48
+	MOVQ dst_len+8(FP), AX
+	MOVQ dst_base+0(FP), CX
+	MOVQ src_base+24(FP), DX
+	XORQ BX, BX
+
+groups:
+	CMPQ    AX, $0x00000010
+	JL      vectors
+	VMOVUPS (DX)(BX*4), Y0
+	VMOVUPS 32(DX)(BX*4), Y1
+	VMOVAPS Y0, Y0
+	VMOVAPS Y1, Y1
+	VANDPS  lanes_80000000<>+0(SB), Y0, Y2
+	VANDPS  lanes_80000000<>+0(SB), Y1, Y3
+	VXORPS  Y2, Y0, Y0
+	VXORPS  Y3, Y1, Y1
+
+	// t = 1 / (1 + ErfP*|x|); t *= q(t)
+	VMOVUPS     lanes_3f800000<>+0(SB), Y6
+	VMOVUPS     lanes_3f800000<>+0(SB), Y7
+	VMOVAPS     Y6, Y4
+	VMOVAPS     Y7, Y5
+	VFMADD231PS lanes_3ea7ba05<>+0(SB), Y0, Y4
+	VFMADD231PS lanes_3ea7ba05<>+0(SB), Y1, Y5
+	VDIVPS      Y4, Y6, Y4
+	VDIVPS      Y5, Y7, Y5
+	VMOVUPS     lanes_3f87dc22<>+0(SB), Y6
+	VMOVUPS     lanes_3f87dc22<>+0(SB), Y7
+	VFMADD213PS lanes_bfba00e3<>+0(SB), Y4, Y6
+	VFMADD213PS lanes_bfba00e3<>+0(SB), Y5, Y7
+	VFMADD213PS lanes_3fb5f0e3<>+0(SB), Y4, Y6
+	VFMADD213PS lanes_3fb5f0e3<>+0(SB), Y5, Y7
+	VFMADD213PS lanes_be91a98e<>+0(SB), Y4, Y6
+	VFMADD213PS lanes_be91a98e<>+0(SB), Y5, Y7
+	VFMADD213PS lanes_3e827906<>+0(SB), Y4, Y6
+	VFMADD213PS lanes_3e827906<>+0(SB), Y5, Y7
+	VMULPS      Y6, Y4, Y4
+	VMULPS      Y7, Y5, Y5
+
+	// 1 - t * e^(-x*x), with the sign of x
+	VMULPS Y0, Y0, Y0
+	VMULPS Y1, Y1, Y1
+	VXORPS lanes_80000000<>+0(SB), Y0, Y0
+	VXORPS lanes_80000000<>+0(SB), Y1, Y1
+
+	// Clamp. A NaN propagates because it is the second source.
+	VMOVUPS lanes_42b20000<>+0(SB), Y6
+	VMOVUPS lanes_42b20000<>+0(SB), Y7
+	VMINPS  Y0, Y6, Y0
+	VMINPS  Y1, Y7, Y1
+	VMOVUPS lanes_c2d00000<>+0(SB), Y6
+	VMOVUPS lanes_c2d00000<>+0(SB), Y7
+	VMAXPS  Y0, Y6, Y0
+	VMAXPS  Y1, Y7, Y1
+
+	// x = whole * ln 2 + r
+	VMOVUPS      lanes_3fb8aa3b<>+0(SB), Y6
+	VMOVUPS      lanes_3fb8aa3b<>+0(SB), Y7
+	VFMADD213PS  lanes_4b400000<>+0(SB), Y0, Y6
+	VFMADD213PS  lanes_4b400000<>+0(SB), Y1, Y7
+	VSUBPS       lanes_4b400000<>+0(SB), Y6, Y8
+	VSUBPS       lanes_4b400000<>+0(SB), Y7, Y9
+	VPSUBD       lanes_4b400000<>+0(SB), Y6, Y6
+	VPSUBD       lanes_4b400000<>+0(SB), Y7, Y7
+	VFNMADD231PS lanes_3f317200<>+0(SB), Y8, Y0
+	VFNMADD231PS lanes_3f317200<>+0(SB), Y9, Y1
+	VFNMADD231PS lanes_35bfbe8e<>+0(SB), Y8, Y0
+	VFNMADD231PS lanes_35bfbe8e<>+0(SB), Y9, Y1
+
+	// e^r - 1 = r + r*r*q
+	VMOVUPS     lanes_39514791<>+0(SB), Y8
+	VMOVUPS     lanes_39514791<>+0(SB), Y9
+	VFMADD213PS lanes_3ab6a1c6<>+0(SB), Y0, Y8
+	VFMADD213PS lanes_3ab6a1c6<>+0(SB), Y1, Y9
+	VFMADD213PS lanes_3c0887f1<>+0(SB), Y0, Y8
+	VFMADD213PS lanes_3c0887f1<>+0(SB), Y1, Y9
+	VFMADD213PS lanes_3d2aaa78<>+0(SB), Y0, Y8
+	VFMADD213PS lanes_3d2aaa78<>+0(SB), Y1, Y9
+	VFMADD213PS lanes_3e2aaaab<>+0(SB), Y0, Y8
+	VFMADD213PS lanes_3e2aaaab<>+0(SB), Y1, Y9
+	VFMADD213PS lanes_3f000000<>+0(SB), Y0, Y8
+	VFMADD213PS lanes_3f000000<>+0(SB), Y1, Y9
+	VMULPS      Y0, Y0, Y10
+	VMULPS      Y1, Y1, Y11
+	VFMADD231PS Y10, Y8, Y0
+	VFMADD231PS Y11, Y9, Y1
+
+	// e^r * 2^(n/2) * 2^(n - n/2)
+	VPSRAD       $0x01, Y6, Y8
+	VPSRAD       $0x01, Y7, Y9
+	VPSUBD       Y8, Y6, Y6
+	VPSUBD       Y9, Y7, Y7
+	VPADDD       lanes_0000007f<>+0(SB), Y8, Y8
+	VPADDD       lanes_0000007f<>+0(SB), Y9, Y9
+	VPSLLD       $0x17, Y8, Y8
+	VPSLLD       $0x17, Y9, Y9
+	VPADDD       lanes_0000007f<>+0(SB), Y6, Y6
+	VPADDD       lanes_0000007f<>+0(SB), Y7, Y7
+	VPSLLD       $0x17, Y6, Y6
+	VPSLLD       $0x17, Y7, Y7
+	VADDPS       lanes_3f800000<>+0(SB), Y0, Y0
+	VADDPS       lanes_3f800000<>+0(SB), Y1, Y1
+	VMULPS       Y8, Y0, Y0
+	VMULPS       Y9, Y1, Y1
+	VMULPS       Y6, Y0, Y0
+	VMULPS       Y7, Y1, Y1
+	VFNMADD213PS lanes_3f800000<>+0(SB), Y4, Y0
+	VFNMADD213PS lanes_3f800000<>+0(SB), Y5, Y1
+	VANDPS       lanes_7fffffff<>+0(SB), Y0, Y0
+	VANDPS       lanes_7fffffff<>+0(SB), Y1, Y1
+	VORPS        Y2, Y0, Y0
+	VORPS        Y3, Y1, Y1
+	VMOVUPS      Y0, (CX)(BX*4)
+	VMOVUPS      Y1, 32(CX)(BX*4)
+	ADDQ         $0x00000010, BX
+	SUBQ         $0x00000010, AX
+	JMP          groups
+
+vectors:
+	CMPQ    AX, $0x00000008
+	JL      tail
+	VMOVUPS (DX)(BX*4), Y0
+	VMOVAPS Y0, Y0
+	VANDPS  lanes_80000000<>+0(SB), Y0, Y1
+	VXORPS  Y1, Y0, Y0
+
+	// t = 1 / (1 + ErfP*|x|); t *= q(t)
+	VMOVUPS     lanes_3f800000<>+0(SB), Y3
+	VMOVAPS     Y3, Y2
+	VFMADD231PS lanes_3ea7ba05<>+0(SB), Y0, Y2
+	VDIVPS      Y2, Y3, Y2
+	VMOVUPS     lanes_3f87dc22<>+0(SB), Y3
+	VFMADD213PS lanes_bfba00e3<>+0(SB), Y2, Y3
+	VFMADD213PS lanes_3fb5f0e3<>+0(SB), Y2, Y3
+	VFMADD213PS lanes_be91a98e<>+0(SB), Y2, Y3
+	VFMADD213PS lanes_3e827906<>+0(SB), Y2, Y3
+	VMULPS      Y3, Y2, Y2
+
+	// 1 - t * e^(-x*x), with the sign of x
+	VMULPS Y0, Y0, Y0
+	VXORPS lanes_80000000<>+0(SB), Y0, Y0
+
+	// Clamp. A NaN propagates because it is the second source.
+	VMOVUPS lanes_42b20000<>+0(SB), Y3
+	VMINPS  Y0, Y3, Y0
+	VMOVUPS lanes_c2d00000<>+0(SB), Y3
+	VMAXPS  Y0, Y3, Y0
+
+	// x = whole * ln 2 + r
+	VMOVUPS      lanes_3fb8aa3b<>+0(SB), Y3
+	VFMADD213PS  lanes_4b400000<>+0(SB), Y0, Y3
+	VSUBPS       lanes_4b400000<>+0(SB), Y3, Y4
+	VPSUBD       lanes_4b400000<>+0(SB), Y3, Y3
+	VFNMADD231PS lanes_3f317200<>+0(SB), Y4, Y0
+	VFNMADD231PS lanes_35bfbe8e<>+0(SB), Y4, Y0
+
+	// e^r - 1 = r + r*r*q
+	VMOVUPS     lanes_39514791<>+0(SB), Y4
+	VFMADD213PS lanes_3ab6a1c6<>+0(SB), Y0, Y4
+	VFMADD213PS lanes_3c0887f1<>+0(SB), Y0, Y4
+	VFMADD213PS lanes_3d2aaa78<>+0(SB), Y0, Y4
+	VFMADD213PS lanes_3e2aaaab<>+0(SB), Y0, Y4
+	VFMADD213PS lanes_3f000000<>+0(SB), Y0, Y4
+	VMULPS      Y0, Y0, Y5
+	VFMADD231PS Y5, Y4, Y0
+
+	// e^r * 2^(n/2) * 2^(n - n/2)
+	VPSRAD       $0x01, Y3, Y4
+	VPSUBD       Y4, Y3, Y3
+	VPADDD       lanes_0000007f<>+0(SB), Y4, Y4
+	VPSLLD       $0x17, Y4, Y4
+	VPADDD       lanes_0000007f<>+0(SB), Y3, Y3
+	VPSLLD       $0x17, Y3, Y3
+	VADDPS       lanes_3f800000<>+0(SB), Y0, Y0
+	VMULPS       Y4, Y0, Y0
+	VMULPS       Y3, Y0, Y0
+	VFNMADD213PS lanes_3f800000<>+0(SB), Y2, Y0
+	VANDPS       lanes_7fffffff<>+0(SB), Y0, Y0
+	VORPS        Y1, Y0, Y0
+	VMOVUPS      Y0, (CX)(BX*4)
+	ADDQ         $0x00000008, BX
+	SUBQ         $0x00000008, AX
+	JMP          vectors
+
+tail:
+	TESTQ   AX, AX
+	JZ      done
+	LEAQ    laneMask<>+0(SB), SI
+	MOVQ    $0x00000020, DI
+	SUBQ    AX, DI
+	VMOVUPS (SI)(DI*4), Y0
+	LEAQ    (DX)(BX*4), SI
+	ANDQ    $0x00000fff, SI
+	CMPQ    SI, $0x00000fe0
+	JA      masked399
+	VMOVUPS (DX)(BX*4), Y1
+	VANDPS  Y0, Y1, Y1
+	JMP     loaded400
+
+masked399:
+	VMASKMOVPS (DX)(BX*4), Y0, Y1
+
+loaded400:
+	VMOVAPS Y1, Y0
+	VANDPS  lanes_80000000<>+0(SB), Y0, Y1
+	VXORPS  Y1, Y0, Y0
+
+	// t = 1 / (1 + ErfP*|x|); t *= q(t)
+	VMOVUPS     lanes_3f800000<>+0(SB), Y3
+	VMOVAPS     Y3, Y2
+	VFMADD231PS lanes_3ea7ba05<>+0(SB), Y0, Y2
+	VDIVPS      Y2, Y3, Y2
+	VMOVUPS     lanes_3f87dc22<>+0(SB), Y3
+	VFMADD213PS lanes_bfba00e3<>+0(SB), Y2, Y3
+	VFMADD213PS lanes_3fb5f0e3<>+0(SB), Y2, Y3
+	VFMADD213PS lanes_be91a98e<>+0(SB), Y2, Y3
+	VFMADD213PS lanes_3e827906<>+0(SB), Y2, Y3
+	VMULPS      Y3, Y2, Y2
+
+	// 1 - t * e^(-x*x), with the sign of x
+	VMULPS Y0, Y0, Y0
+	VXORPS lanes_80000000<>+0(SB), Y0, Y0
+
+	// Clamp. A NaN propagates because it is the second source.
+	VMOVUPS lanes_42b20000<>+0(SB), Y3
+	VMINPS  Y0, Y3, Y0
+	VMOVUPS lanes_c2d00000<>+0(SB), Y3
+	VMAXPS  Y0, Y3, Y0
+
+	// x = whole * ln 2 + r
+	VMOVUPS      lanes_3fb8aa3b<>+0(SB), Y3
+	VFMADD213PS  lanes_4b400000<>+0(SB), Y0, Y3
+	VSUBPS       lanes_4b400000<>+0(SB), Y3, Y4
+	VPSUBD       lanes_4b400000<>+0(SB), Y3, Y3
+	VFNMADD231PS lanes_3f317200<>+0(SB), Y4, Y0
+	VFNMADD231PS lanes_35bfbe8e<>+0(SB), Y4, Y0
+
+	// e^r - 1 = r + r*r*q
+	VMOVUPS     lanes_39514791<>+0(SB), Y4
+	VFMADD213PS lanes_3ab6a1c6<>+0(SB), Y0, Y4
+	VFMADD213PS lanes_3c0887f1<>+0(SB), Y0, Y4
+	VFMADD213PS lanes_3d2aaa78<>+0(SB), Y0, Y4
+	VFMADD213PS lanes_3e2aaaab<>+0(SB), Y0, Y4
+	VFMADD213PS lanes_3f000000<>+0(SB), Y0, Y4
+	VMULPS      Y0, Y0, Y5
+	VFMADD231PS Y5, Y4, Y0
+
+	// e^r * 2^(n/2) * 2^(n - n/2)
+	VPSRAD       $0x01, Y3, Y4
+	VPSUBD       Y4, Y3, Y3
+	VPADDD       lanes_0000007f<>+0(SB), Y4, Y4
+	VPSLLD       $0x17, Y4, Y4
+	VPADDD       lanes_0000007f<>+0(SB), Y3, Y3
+	VPSLLD       $0x17, Y3, Y3
+	VADDPS       lanes_3f800000<>+0(SB), Y0, Y0
+	VMULPS       Y4, Y0, Y0
+	VMULPS       Y3, Y0, Y0
+	VFNMADD213PS lanes_3f800000<>+0(SB), Y2, Y0
+	VANDPS       lanes_7fffffff<>+0(SB), Y0, Y0
+	VORPS        Y1, Y0, Y0
+	LEAQ         (CX)(BX*4), CX
+	TESTQ        $0x00000004, AX
+	JZ           stored401
+	VMOVUPS      X0, (CX)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, CX
+
+stored401:
+	TESTQ   $0x00000002, AX
+	JZ      stored402
+	VMOVLPS X0, (CX)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, CX
+
+stored402:
+	TESTQ  $0x00000001, AX
+	JZ     stored403
+	VMOVSS X0, (CX)
+
+stored403:
+done:
+	VZEROUPPER
+	RET
+
+DATA lanes_3ea7ba05<>+0(SB)/4, $0x3ea7ba05
+DATA lanes_3ea7ba05<>+4(SB)/4, $0x3ea7ba05
+DATA lanes_3ea7ba05<>+8(SB)/4, $0x3ea7ba05
+DATA lanes_3ea7ba05<>+12(SB)/4, $0x3ea7ba05
+DATA lanes_3ea7ba05<>+16(SB)/4, $0x3ea7ba05
+DATA lanes_3ea7ba05<>+20(SB)/4, $0x3ea7ba05
+DATA lanes_3ea7ba05<>+24(SB)/4, $0x3ea7ba05
+DATA lanes_3ea7ba05<>+28(SB)/4, $0x3ea7ba05
+GLOBL lanes_3ea7ba05<>(SB), RODATA|NOPTR, $32
+
+DATA lanes_3f87dc22<>+0(SB)/4, $0x3f87dc22
+DATA lanes_3f87dc22<>+4(SB)/4, $0x3f87dc22
+DATA lanes_3f87dc22<>+8(SB)/4, $0x3f87dc22
+DATA lanes_3f87dc22<>+12(SB)/4, $0x3f87dc22
+DATA lanes_3f87dc22<>+16(SB)/4, $0x3f87dc22
+DATA lanes_3f87dc22<>+20(SB)/4, $0x3f87dc22
+DATA lanes_3f87dc22<>+24(SB)/4, $0x3f87dc22
+DATA lanes_3f87dc22<>+28(SB)/4, $0x3f87dc22
+GLOBL lanes_3f87dc22<>(SB), RODATA|NOPTR, $32
+
+DATA lanes_bfba00e3<>+0(SB)/4, $0xbfba00e3
+DATA lanes_bfba00e3<>+4(SB)/4, $0xbfba00e3
+DATA lanes_bfba00e3<>+8(SB)/4, $0xbfba00e3
+DATA lanes_bfba00e3<>+12(SB)/4, $0xbfba00e3
+DATA lanes_bfba00e3<>+16(SB)/4, $0xbfba00e3
+DATA lanes_bfba00e3<>+20(SB)/4, $0xbfba00e3
+DATA lanes_bfba00e3<>+24(SB)/4, $0xbfba00e3
+DATA lanes_bfba00e3<>+28(SB)/4, $0xbfba00e3
+GLOBL lanes_bfba00e3<>(SB), RODATA|NOPTR, $32
+
+DATA lanes_3fb5f0e3<>+0(SB)/4, $0x3fb5f0e3
+DATA lanes_3fb5f0e3<>+4(SB)/4, $0x3fb5f0e3
+DATA lanes_3fb5f0e3<>+8(SB)/4, $0x3fb5f0e3
+DATA lanes_3fb5f0e3<>+12(SB)/4, $0x3fb5f0e3
+DATA lanes_3fb5f0e3<>+16(SB)/4, $0x3fb5f0e3
+DATA lanes_3fb5f0e3<>+20(SB)/4, $0x3fb5f0e3
+DATA lanes_3fb5f0e3<>+24(SB)/4, $0x3fb5f0e3
+DATA lanes_3fb5f0e3<>+28(SB)/4, $0x3fb5f0e3
+GLOBL lanes_3fb5f0e3<>(SB), RODATA|NOPTR, $32
+
+DATA lanes_be91a98e<>+0(SB)/4, $0xbe91a98e
+DATA lanes_be91a98e<>+4(SB)/4, $0xbe91a98e
+DATA lanes_be91a98e<>+8(SB)/4, $0xbe91a98e
+DATA lanes_be91a98e<>+12(SB)/4, $0xbe91a98e
+DATA lanes_be91a98e<>+16(SB)/4, $0xbe91a98e
+DATA lanes_be91a98e<>+20(SB)/4, $0xbe91a98e
+DATA lanes_be91a98e<>+24(SB)/4, $0xbe91a98e
+DATA lanes_be91a98e<>+28(SB)/4, $0xbe91a98e
+GLOBL lanes_be91a98e<>(SB), RODATA|NOPTR, $32
+
+DATA lanes_3e827906<>+0(SB)/4, $0x3e827906
+DATA lanes_3e827906<>+4(SB)/4, $0x3e827906
+DATA lanes_3e827906<>+8(SB)/4, $0x3e827906
+DATA lanes_3e827906<>+12(SB)/4, $0x3e827906
+DATA lanes_3e827906<>+16(SB)/4, $0x3e827906
+DATA lanes_3e827906<>+20(SB)/4, $0x3e827906
+DATA lanes_3e827906<>+24(SB)/4, $0x3e827906
+DATA lanes_3e827906<>+28(SB)/4, $0x3e827906
+GLOBL lanes_3e827906<>(SB), RODATA|NOPTR, $32
+
+// func sqrtAVX2(dst []float32, src []float32)
+// Requires: AVX
+TEXT ·sqrtAVX2(SB), NOSPLIT, $0-48
+	MOVQ dst_len+8(FP), AX
+	MOVQ dst_base+0(FP), CX
+	MOVQ src_base+24(FP), DX
+	XORQ BX, BX
+
+groups:
+	CMPQ    AX, $0x00000010
+	JL      vectors
+	VMOVUPS (DX)(BX*4), Y0
+	VMOVUPS 32(DX)(BX*4), Y1
+	VMOVAPS Y0, Y0
+	VMOVAPS Y1, Y1
+	VSQRTPS Y0, Y0
+	VSQRTPS Y1, Y1
+	VMOVUPS Y0, (CX)(BX*4)
+	VMOVUPS Y1, 32(CX)(BX*4)
+	ADDQ    $0x00000010, BX
+	SUBQ    $0x00000010, AX
+	JMP     groups
+
+vectors:
+	CMPQ    AX, $0x00000008
+	JL      tail
+	VMOVUPS (DX)(BX*4), Y0
+	VMOVAPS Y0, Y0
+	VSQRTPS Y0, Y0
+	VMOVUPS Y0, (CX)(BX*4)
+	ADDQ    $0x00000008, BX
+	SUBQ    $0x00000008, AX
+	JMP     vectors
+
+tail:
+	TESTQ   AX, AX
+	JZ      done
+	LEAQ    laneMask<>+0(SB), SI
+	MOVQ    $0x00000020, DI
+	SUBQ    AX, DI
+	VMOVUPS (SI)(DI*4), Y0
+	LEAQ    (DX)(BX*4), SI
+	ANDQ    $0x00000fff, SI
+	CMPQ    SI, $0x00000fe0
+	JA      masked404
+	VMOVUPS (DX)(BX*4), Y1
+	VANDPS  Y0, Y1, Y1
+	JMP     loaded405
+
+masked404:
+	VMASKMOVPS (DX)(BX*4), Y0, Y1
+
+loaded405:
+	VMOVAPS      Y1, Y0
+	VSQRTPS      Y0, Y0
+	LEAQ         (CX)(BX*4), CX
+	TESTQ        $0x00000004, AX
+	JZ           stored406
+	VMOVUPS      X0, (CX)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, CX
+
+stored406:
+	TESTQ   $0x00000002, AX
+	JZ      stored407
+	VMOVLPS X0, (CX)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, CX
+
+stored407:
+	TESTQ  $0x00000001, AX
+	JZ     stored408
+	VMOVSS X0, (CX)
+
+stored408:
 done:
 	VZEROUPPER
 	RET
@@ -4369,102 +7915,102 @@ tail:
 	LEAQ    (CX)(BX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fe0
-	JA      masked220
+	JA      masked409
 	VMOVUPS (CX)(BX*4), Y8
 	VANDPS  Y4, Y8, Y8
-	JMP     loaded221
+	JMP     loaded410
 
-masked220:
+masked409:
 	VMASKMOVPS (CX)(BX*4), Y4, Y8
 
-loaded221:
+loaded410:
 	LEAQ    (DX)(BX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fe0
-	JA      masked222
+	JA      masked411
 	VMOVUPS (DX)(BX*4), Y9
 	VANDPS  Y4, Y9, Y9
-	JMP     loaded223
+	JMP     loaded412
 
-masked222:
+masked411:
 	VMASKMOVPS (DX)(BX*4), Y4, Y9
 
-loaded223:
+loaded412:
 	VFMADD231PS Y8, Y9, Y0
 	LEAQ        (CX)(BX*4), AX
 	ANDQ        $0x00000fff, AX
 	CMPQ        AX, $0x00000fc0
-	JA          masked224
+	JA          masked413
 	VMOVUPS     32(CX)(BX*4), Y4
 	VANDPS      Y5, Y4, Y4
-	JMP         loaded225
+	JMP         loaded414
 
-masked224:
+masked413:
 	VMASKMOVPS 32(CX)(BX*4), Y5, Y4
 
-loaded225:
+loaded414:
 	LEAQ    (DX)(BX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fc0
-	JA      masked226
+	JA      masked415
 	VMOVUPS 32(DX)(BX*4), Y8
 	VANDPS  Y5, Y8, Y8
-	JMP     loaded227
+	JMP     loaded416
 
-masked226:
+masked415:
 	VMASKMOVPS 32(DX)(BX*4), Y5, Y8
 
-loaded227:
+loaded416:
 	VFMADD231PS Y4, Y8, Y1
 	LEAQ        (CX)(BX*4), AX
 	ANDQ        $0x00000fff, AX
 	CMPQ        AX, $0x00000fa0
-	JA          masked228
+	JA          masked417
 	VMOVUPS     64(CX)(BX*4), Y4
 	VANDPS      Y6, Y4, Y4
-	JMP         loaded229
+	JMP         loaded418
 
-masked228:
+masked417:
 	VMASKMOVPS 64(CX)(BX*4), Y6, Y4
 
-loaded229:
+loaded418:
 	LEAQ    (DX)(BX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fa0
-	JA      masked230
+	JA      masked419
 	VMOVUPS 64(DX)(BX*4), Y5
 	VANDPS  Y6, Y5, Y5
-	JMP     loaded231
+	JMP     loaded420
 
-masked230:
+masked419:
 	VMASKMOVPS 64(DX)(BX*4), Y6, Y5
 
-loaded231:
+loaded420:
 	VFMADD231PS Y4, Y5, Y2
 	LEAQ        (CX)(BX*4), AX
 	ANDQ        $0x00000fff, AX
 	CMPQ        AX, $0x00000f80
-	JA          masked232
+	JA          masked421
 	VMOVUPS     96(CX)(BX*4), Y4
 	VANDPS      Y7, Y4, Y4
-	JMP         loaded233
+	JMP         loaded422
 
-masked232:
+masked421:
 	VMASKMOVPS 96(CX)(BX*4), Y7, Y4
 
-loaded233:
+loaded422:
 	LEAQ    (DX)(BX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000f80
-	JA      masked234
+	JA      masked423
 	VMOVUPS 96(DX)(BX*4), Y5
 	VANDPS  Y7, Y5, Y5
-	JMP     loaded235
+	JMP     loaded424
 
-masked234:
+masked423:
 	VMASKMOVPS 96(DX)(BX*4), Y7, Y5
 
-loaded235:
+loaded424:
 	VFMADD231PS Y4, Y5, Y3
 
 done:
@@ -4525,54 +8071,54 @@ tail:
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fe0
-	JA      masked236
+	JA      masked425
 	VMOVUPS (CX)(DX*4), Y8
 	VANDPS  Y4, Y8, Y8
-	JMP     loaded237
+	JMP     loaded426
 
-masked236:
+masked425:
 	VMASKMOVPS (CX)(DX*4), Y4, Y8
 
-loaded237:
+loaded426:
 	VADDPS  Y8, Y0, Y0
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fc0
-	JA      masked238
+	JA      masked427
 	VMOVUPS 32(CX)(DX*4), Y4
 	VANDPS  Y5, Y4, Y4
-	JMP     loaded239
+	JMP     loaded428
 
-masked238:
+masked427:
 	VMASKMOVPS 32(CX)(DX*4), Y5, Y4
 
-loaded239:
+loaded428:
 	VADDPS  Y4, Y1, Y1
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fa0
-	JA      masked240
+	JA      masked429
 	VMOVUPS 64(CX)(DX*4), Y4
 	VANDPS  Y6, Y4, Y4
-	JMP     loaded241
+	JMP     loaded430
 
-masked240:
+masked429:
 	VMASKMOVPS 64(CX)(DX*4), Y6, Y4
 
-loaded241:
+loaded430:
 	VADDPS  Y4, Y2, Y2
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000f80
-	JA      masked242
+	JA      masked431
 	VMOVUPS 96(CX)(DX*4), Y4
 	VANDPS  Y7, Y4, Y4
-	JMP     loaded243
+	JMP     loaded432
 
-masked242:
+masked431:
 	VMASKMOVPS 96(CX)(DX*4), Y7, Y4
 
-loaded243:
+loaded432:
 	VADDPS Y4, Y3, Y3
 
 done:
@@ -4637,57 +8183,57 @@ tail:
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fe0
-	JA      masked244
+	JA      masked433
 	VMOVUPS (CX)(DX*4), Y8
 	VANDPS  Y4, Y8, Y8
-	JMP     loaded245
+	JMP     loaded434
 
-masked244:
+masked433:
 	VMASKMOVPS (CX)(DX*4), Y4, Y8
 
-loaded245:
+loaded434:
 	VSUBPS  Y8, Y8, Y8
 	VORPS   Y8, Y0, Y0
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fc0
-	JA      masked246
+	JA      masked435
 	VMOVUPS 32(CX)(DX*4), Y4
 	VANDPS  Y5, Y4, Y4
-	JMP     loaded247
+	JMP     loaded436
 
-masked246:
+masked435:
 	VMASKMOVPS 32(CX)(DX*4), Y5, Y4
 
-loaded247:
+loaded436:
 	VSUBPS  Y4, Y4, Y4
 	VORPS   Y4, Y1, Y1
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fa0
-	JA      masked248
+	JA      masked437
 	VMOVUPS 64(CX)(DX*4), Y4
 	VANDPS  Y6, Y4, Y4
-	JMP     loaded249
+	JMP     loaded438
 
-masked248:
+masked437:
 	VMASKMOVPS 64(CX)(DX*4), Y6, Y4
 
-loaded249:
+loaded438:
 	VSUBPS  Y4, Y4, Y4
 	VORPS   Y4, Y2, Y2
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000f80
-	JA      masked250
+	JA      masked439
 	VMOVUPS 96(CX)(DX*4), Y4
 	VANDPS  Y7, Y4, Y4
-	JMP     loaded251
+	JMP     loaded440
 
-masked250:
+masked439:
 	VMASKMOVPS 96(CX)(DX*4), Y7, Y4
 
-loaded251:
+loaded440:
 	VSUBPS Y4, Y4, Y4
 	VORPS  Y4, Y3, Y3
 
@@ -4748,57 +8294,57 @@ tail:
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fe0
-	JA      masked252
+	JA      masked441
 	VMOVUPS (CX)(DX*4), Y8
 	VANDPS  Y4, Y8, Y8
-	JMP     loaded253
+	JMP     loaded442
 
-masked252:
+masked441:
 	VMASKMOVPS (CX)(DX*4), Y4, Y8
 
-loaded253:
+loaded442:
 	VANDPS  lanes_7fffffff<>+0(SB), Y8, Y8
 	VMAXPS  Y8, Y0, Y0
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fc0
-	JA      masked254
+	JA      masked443
 	VMOVUPS 32(CX)(DX*4), Y4
 	VANDPS  Y5, Y4, Y4
-	JMP     loaded255
+	JMP     loaded444
 
-masked254:
+masked443:
 	VMASKMOVPS 32(CX)(DX*4), Y5, Y4
 
-loaded255:
+loaded444:
 	VANDPS  lanes_7fffffff<>+0(SB), Y4, Y4
 	VMAXPS  Y4, Y1, Y1
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fa0
-	JA      masked256
+	JA      masked445
 	VMOVUPS 64(CX)(DX*4), Y4
 	VANDPS  Y6, Y4, Y4
-	JMP     loaded257
+	JMP     loaded446
 
-masked256:
+masked445:
 	VMASKMOVPS 64(CX)(DX*4), Y6, Y4
 
-loaded257:
+loaded446:
 	VANDPS  lanes_7fffffff<>+0(SB), Y4, Y4
 	VMAXPS  Y4, Y2, Y2
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000f80
-	JA      masked258
+	JA      masked447
 	VMOVUPS 96(CX)(DX*4), Y4
 	VANDPS  Y7, Y4, Y4
-	JMP     loaded259
+	JMP     loaded448
 
-masked258:
+masked447:
 	VMASKMOVPS 96(CX)(DX*4), Y7, Y4
 
-loaded259:
+loaded448:
 	VANDPS lanes_7fffffff<>+0(SB), Y4, Y4
 	VMAXPS Y4, Y3, Y3
 
@@ -4860,60 +8406,60 @@ tail:
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fe0
-	JA      masked260
+	JA      masked449
 	VMOVUPS (CX)(DX*4), Y8
 	VANDPS  Y4, Y8, Y8
-	JMP     loaded261
+	JMP     loaded450
 
-masked260:
+masked449:
 	VMASKMOVPS (CX)(DX*4), Y4, Y8
 
-loaded261:
+loaded450:
 	VMOVUPS   lanes_ff800000<>+0(SB), Y9
 	VBLENDVPS Y4, Y8, Y9, Y8
 	VMAXPS    Y8, Y0, Y0
 	LEAQ      (CX)(DX*4), AX
 	ANDQ      $0x00000fff, AX
 	CMPQ      AX, $0x00000fc0
-	JA        masked262
+	JA        masked451
 	VMOVUPS   32(CX)(DX*4), Y4
 	VANDPS    Y5, Y4, Y4
-	JMP       loaded263
+	JMP       loaded452
 
-masked262:
+masked451:
 	VMASKMOVPS 32(CX)(DX*4), Y5, Y4
 
-loaded263:
+loaded452:
 	VMOVUPS   lanes_ff800000<>+0(SB), Y8
 	VBLENDVPS Y5, Y4, Y8, Y4
 	VMAXPS    Y4, Y1, Y1
 	LEAQ      (CX)(DX*4), AX
 	ANDQ      $0x00000fff, AX
 	CMPQ      AX, $0x00000fa0
-	JA        masked264
+	JA        masked453
 	VMOVUPS   64(CX)(DX*4), Y4
 	VANDPS    Y6, Y4, Y4
-	JMP       loaded265
+	JMP       loaded454
 
-masked264:
+masked453:
 	VMASKMOVPS 64(CX)(DX*4), Y6, Y4
 
-loaded265:
+loaded454:
 	VMOVUPS   lanes_ff800000<>+0(SB), Y5
 	VBLENDVPS Y6, Y4, Y5, Y4
 	VMAXPS    Y4, Y2, Y2
 	LEAQ      (CX)(DX*4), AX
 	ANDQ      $0x00000fff, AX
 	CMPQ      AX, $0x00000f80
-	JA        masked266
+	JA        masked455
 	VMOVUPS   96(CX)(DX*4), Y4
 	VANDPS    Y7, Y4, Y4
-	JMP       loaded267
+	JMP       loaded456
 
-masked266:
+masked455:
 	VMASKMOVPS 96(CX)(DX*4), Y7, Y4
 
-loaded267:
+loaded456:
 	VMOVUPS   lanes_ff800000<>+0(SB), Y5
 	VBLENDVPS Y7, Y4, Y5, Y4
 	VMAXPS    Y4, Y3, Y3
@@ -6599,6 +10145,81 @@ masked6:
 	JNZ          masked6
 
 maskedEnd6:
+	// Add C if fresh is 2.
+	MOVQ    fresh+80(FP), R9
+	CMPQ    R9, $0x00000002
+	JNE     added6
+	MOVQ    columns+72(FP), R9
+	CMPQ    R9, $0x00000010
+	JNE     add6Partial
+	MOVQ    DI, R9
+	VMOVUPS (R9), Y14
+	VMOVUPS 32(R9), Y15
+	VADDPS  Y14, Y1, Y1
+	VADDPS  Y15, Y2, Y2
+	ADDQ    R8, R9
+	VMOVUPS (R9), Y14
+	VMOVUPS 32(R9), Y15
+	VADDPS  Y14, Y3, Y3
+	VADDPS  Y15, Y4, Y4
+	ADDQ    R8, R9
+	VMOVUPS (R9), Y14
+	VMOVUPS 32(R9), Y15
+	VADDPS  Y14, Y5, Y5
+	VADDPS  Y15, Y6, Y6
+	ADDQ    R8, R9
+	VMOVUPS (R9), Y14
+	VMOVUPS 32(R9), Y15
+	VADDPS  Y14, Y7, Y7
+	VADDPS  Y15, Y8, Y8
+	ADDQ    R8, R9
+	VMOVUPS (R9), Y14
+	VMOVUPS 32(R9), Y15
+	VADDPS  Y14, Y9, Y9
+	VADDPS  Y15, Y10, Y10
+	ADDQ    R8, R9
+	VMOVUPS (R9), Y14
+	VMOVUPS 32(R9), Y15
+	VADDPS  Y14, Y11, Y11
+	VADDPS  Y15, Y12, Y12
+	ADDQ    R8, R9
+	JMP     add6End
+
+add6Partial:
+	MOVQ       DI, R9
+	VMOVUPS    (R9), Y14
+	VMASKMOVPS 32(R9), Y0, Y15
+	VADDPS     Y14, Y1, Y1
+	VADDPS     Y15, Y2, Y2
+	ADDQ       R8, R9
+	VMOVUPS    (R9), Y14
+	VMASKMOVPS 32(R9), Y0, Y15
+	VADDPS     Y14, Y3, Y3
+	VADDPS     Y15, Y4, Y4
+	ADDQ       R8, R9
+	VMOVUPS    (R9), Y14
+	VMASKMOVPS 32(R9), Y0, Y15
+	VADDPS     Y14, Y5, Y5
+	VADDPS     Y15, Y6, Y6
+	ADDQ       R8, R9
+	VMOVUPS    (R9), Y14
+	VMASKMOVPS 32(R9), Y0, Y15
+	VADDPS     Y14, Y7, Y7
+	VADDPS     Y15, Y8, Y8
+	ADDQ       R8, R9
+	VMOVUPS    (R9), Y14
+	VMASKMOVPS 32(R9), Y0, Y15
+	VADDPS     Y14, Y9, Y9
+	VADDPS     Y15, Y10, Y10
+	ADDQ       R8, R9
+	VMOVUPS    (R9), Y14
+	VMASKMOVPS 32(R9), Y0, Y15
+	VADDPS     Y14, Y11, Y11
+	VADDPS     Y15, Y12, Y12
+	ADDQ       R8, R9
+
+add6End:
+added6:
 	// Store C and advance to the next rows.
 	MOVQ    columns+72(FP), R9
 	CMPQ    R9, $0x00000010
@@ -6787,6 +10408,71 @@ masked5:
 	JNZ          masked5
 
 maskedEnd5:
+	// Add C if fresh is 2.
+	MOVQ    fresh+80(FP), AX
+	CMPQ    AX, $0x00000002
+	JNE     added5
+	MOVQ    columns+72(FP), AX
+	CMPQ    AX, $0x00000010
+	JNE     add5Partial
+	MOVQ    DI, AX
+	VMOVUPS (AX), Y12
+	VMOVUPS 32(AX), Y13
+	VADDPS  Y12, Y1, Y1
+	VADDPS  Y13, Y2, Y2
+	ADDQ    R8, AX
+	VMOVUPS (AX), Y12
+	VMOVUPS 32(AX), Y13
+	VADDPS  Y12, Y3, Y3
+	VADDPS  Y13, Y4, Y4
+	ADDQ    R8, AX
+	VMOVUPS (AX), Y12
+	VMOVUPS 32(AX), Y13
+	VADDPS  Y12, Y5, Y5
+	VADDPS  Y13, Y6, Y6
+	ADDQ    R8, AX
+	VMOVUPS (AX), Y12
+	VMOVUPS 32(AX), Y13
+	VADDPS  Y12, Y7, Y7
+	VADDPS  Y13, Y8, Y8
+	ADDQ    R8, AX
+	VMOVUPS (AX), Y12
+	VMOVUPS 32(AX), Y13
+	VADDPS  Y12, Y9, Y9
+	VADDPS  Y13, Y10, Y10
+	ADDQ    R8, AX
+	JMP     add5End
+
+add5Partial:
+	MOVQ       DI, AX
+	VMOVUPS    (AX), Y12
+	VMASKMOVPS 32(AX), Y0, Y13
+	VADDPS     Y12, Y1, Y1
+	VADDPS     Y13, Y2, Y2
+	ADDQ       R8, AX
+	VMOVUPS    (AX), Y12
+	VMASKMOVPS 32(AX), Y0, Y13
+	VADDPS     Y12, Y3, Y3
+	VADDPS     Y13, Y4, Y4
+	ADDQ       R8, AX
+	VMOVUPS    (AX), Y12
+	VMASKMOVPS 32(AX), Y0, Y13
+	VADDPS     Y12, Y5, Y5
+	VADDPS     Y13, Y6, Y6
+	ADDQ       R8, AX
+	VMOVUPS    (AX), Y12
+	VMASKMOVPS 32(AX), Y0, Y13
+	VADDPS     Y12, Y7, Y7
+	VADDPS     Y13, Y8, Y8
+	ADDQ       R8, AX
+	VMOVUPS    (AX), Y12
+	VMASKMOVPS 32(AX), Y0, Y13
+	VADDPS     Y12, Y9, Y9
+	VADDPS     Y13, Y10, Y10
+	ADDQ       R8, AX
+
+add5End:
+added5:
 	// Store C and advance to the next rows.
 	MOVQ    columns+72(FP), AX
 	CMPQ    AX, $0x00000010
@@ -6938,6 +10624,61 @@ masked4:
 	JNZ          masked4
 
 maskedEnd4:
+	// Add C if fresh is 2.
+	MOVQ    fresh+80(FP), AX
+	CMPQ    AX, $0x00000002
+	JNE     added4
+	MOVQ    columns+72(FP), AX
+	CMPQ    AX, $0x00000010
+	JNE     add4Partial
+	MOVQ    DI, AX
+	VMOVUPS (AX), Y10
+	VMOVUPS 32(AX), Y11
+	VADDPS  Y10, Y1, Y1
+	VADDPS  Y11, Y2, Y2
+	ADDQ    R8, AX
+	VMOVUPS (AX), Y10
+	VMOVUPS 32(AX), Y11
+	VADDPS  Y10, Y3, Y3
+	VADDPS  Y11, Y4, Y4
+	ADDQ    R8, AX
+	VMOVUPS (AX), Y10
+	VMOVUPS 32(AX), Y11
+	VADDPS  Y10, Y5, Y5
+	VADDPS  Y11, Y6, Y6
+	ADDQ    R8, AX
+	VMOVUPS (AX), Y10
+	VMOVUPS 32(AX), Y11
+	VADDPS  Y10, Y7, Y7
+	VADDPS  Y11, Y8, Y8
+	ADDQ    R8, AX
+	JMP     add4End
+
+add4Partial:
+	MOVQ       DI, AX
+	VMOVUPS    (AX), Y10
+	VMASKMOVPS 32(AX), Y0, Y11
+	VADDPS     Y10, Y1, Y1
+	VADDPS     Y11, Y2, Y2
+	ADDQ       R8, AX
+	VMOVUPS    (AX), Y10
+	VMASKMOVPS 32(AX), Y0, Y11
+	VADDPS     Y10, Y3, Y3
+	VADDPS     Y11, Y4, Y4
+	ADDQ       R8, AX
+	VMOVUPS    (AX), Y10
+	VMASKMOVPS 32(AX), Y0, Y11
+	VADDPS     Y10, Y5, Y5
+	VADDPS     Y11, Y6, Y6
+	ADDQ       R8, AX
+	VMOVUPS    (AX), Y10
+	VMASKMOVPS 32(AX), Y0, Y11
+	VADDPS     Y10, Y7, Y7
+	VADDPS     Y11, Y8, Y8
+	ADDQ       R8, AX
+
+add4End:
+added4:
 	// Store C and advance to the next rows.
 	MOVQ    columns+72(FP), AX
 	CMPQ    AX, $0x00000010
@@ -7068,6 +10809,51 @@ masked3:
 	JNZ          masked3
 
 maskedEnd3:
+	// Add C if fresh is 2.
+	MOVQ    fresh+80(FP), AX
+	CMPQ    AX, $0x00000002
+	JNE     added3
+	MOVQ    columns+72(FP), AX
+	CMPQ    AX, $0x00000010
+	JNE     add3Partial
+	MOVQ    DI, AX
+	VMOVUPS (AX), Y8
+	VMOVUPS 32(AX), Y9
+	VADDPS  Y8, Y1, Y1
+	VADDPS  Y9, Y2, Y2
+	ADDQ    R8, AX
+	VMOVUPS (AX), Y8
+	VMOVUPS 32(AX), Y9
+	VADDPS  Y8, Y3, Y3
+	VADDPS  Y9, Y4, Y4
+	ADDQ    R8, AX
+	VMOVUPS (AX), Y8
+	VMOVUPS 32(AX), Y9
+	VADDPS  Y8, Y5, Y5
+	VADDPS  Y9, Y6, Y6
+	ADDQ    R8, AX
+	JMP     add3End
+
+add3Partial:
+	MOVQ       DI, AX
+	VMOVUPS    (AX), Y8
+	VMASKMOVPS 32(AX), Y0, Y9
+	VADDPS     Y8, Y1, Y1
+	VADDPS     Y9, Y2, Y2
+	ADDQ       R8, AX
+	VMOVUPS    (AX), Y8
+	VMASKMOVPS 32(AX), Y0, Y9
+	VADDPS     Y8, Y3, Y3
+	VADDPS     Y9, Y4, Y4
+	ADDQ       R8, AX
+	VMOVUPS    (AX), Y8
+	VMASKMOVPS 32(AX), Y0, Y9
+	VADDPS     Y8, Y5, Y5
+	VADDPS     Y9, Y6, Y6
+	ADDQ       R8, AX
+
+add3End:
+added3:
 	// Store C and advance to the next rows.
 	MOVQ    columns+72(FP), AX
 	CMPQ    AX, $0x00000010
@@ -7178,6 +10964,41 @@ masked2:
 	JNZ          masked2
 
 maskedEnd2:
+	// Add C if fresh is 2.
+	MOVQ    fresh+80(FP), AX
+	CMPQ    AX, $0x00000002
+	JNE     added2
+	MOVQ    columns+72(FP), AX
+	CMPQ    AX, $0x00000010
+	JNE     add2Partial
+	MOVQ    DI, AX
+	VMOVUPS (AX), Y6
+	VMOVUPS 32(AX), Y7
+	VADDPS  Y6, Y1, Y1
+	VADDPS  Y7, Y2, Y2
+	ADDQ    R8, AX
+	VMOVUPS (AX), Y6
+	VMOVUPS 32(AX), Y7
+	VADDPS  Y6, Y3, Y3
+	VADDPS  Y7, Y4, Y4
+	ADDQ    R8, AX
+	JMP     add2End
+
+add2Partial:
+	MOVQ       DI, AX
+	VMOVUPS    (AX), Y6
+	VMASKMOVPS 32(AX), Y0, Y7
+	VADDPS     Y6, Y1, Y1
+	VADDPS     Y7, Y2, Y2
+	ADDQ       R8, AX
+	VMOVUPS    (AX), Y6
+	VMASKMOVPS 32(AX), Y0, Y7
+	VADDPS     Y6, Y3, Y3
+	VADDPS     Y7, Y4, Y4
+	ADDQ       R8, AX
+
+add2End:
+added2:
 	// Store C and advance to the next rows.
 	MOVQ    columns+72(FP), AX
 	CMPQ    AX, $0x00000010
@@ -7268,6 +11089,31 @@ masked1:
 	JNZ          masked1
 
 maskedEnd1:
+	// Add C if fresh is 2.
+	MOVQ    fresh+80(FP), AX
+	CMPQ    AX, $0x00000002
+	JNE     added1
+	MOVQ    columns+72(FP), AX
+	CMPQ    AX, $0x00000010
+	JNE     add1Partial
+	MOVQ    DI, AX
+	VMOVUPS (AX), Y4
+	VMOVUPS 32(AX), Y5
+	VADDPS  Y4, Y1, Y1
+	VADDPS  Y5, Y2, Y2
+	ADDQ    R8, AX
+	JMP     add1End
+
+add1Partial:
+	MOVQ       DI, AX
+	VMOVUPS    (AX), Y4
+	VMASKMOVPS 32(AX), Y0, Y5
+	VADDPS     Y4, Y1, Y1
+	VADDPS     Y5, Y2, Y2
+	ADDQ       R8, AX
+
+add1End:
+added1:
 	// Store C and advance to the next rows.
 	MOVQ    columns+72(FP), AX
 	CMPQ    AX, $0x00000010
@@ -7436,6 +11282,57 @@ masked6:
 	JNZ          masked6
 
 maskedEnd6:
+	// Add C if fresh is 2.
+	MOVQ    fresh+80(FP), R9
+	CMPQ    R9, $0x00000002
+	JNE     added6
+	MOVQ    columns+72(FP), R9
+	CMPQ    R9, $0x00000008
+	JNE     add6Partial
+	MOVQ    DI, R9
+	VMOVUPS (R9), Y8
+	VADDPS  Y8, Y1, Y1
+	ADDQ    R8, R9
+	VMOVUPS (R9), Y8
+	VADDPS  Y8, Y2, Y2
+	ADDQ    R8, R9
+	VMOVUPS (R9), Y8
+	VADDPS  Y8, Y3, Y3
+	ADDQ    R8, R9
+	VMOVUPS (R9), Y8
+	VADDPS  Y8, Y4, Y4
+	ADDQ    R8, R9
+	VMOVUPS (R9), Y8
+	VADDPS  Y8, Y5, Y5
+	ADDQ    R8, R9
+	VMOVUPS (R9), Y8
+	VADDPS  Y8, Y6, Y6
+	ADDQ    R8, R9
+	JMP     add6End
+
+add6Partial:
+	MOVQ       DI, R9
+	VMASKMOVPS (R9), Y0, Y8
+	VADDPS     Y8, Y1, Y1
+	ADDQ       R8, R9
+	VMASKMOVPS (R9), Y0, Y8
+	VADDPS     Y8, Y2, Y2
+	ADDQ       R8, R9
+	VMASKMOVPS (R9), Y0, Y8
+	VADDPS     Y8, Y3, Y3
+	ADDQ       R8, R9
+	VMASKMOVPS (R9), Y0, Y8
+	VADDPS     Y8, Y4, Y4
+	ADDQ       R8, R9
+	VMASKMOVPS (R9), Y0, Y8
+	VADDPS     Y8, Y5, Y5
+	ADDQ       R8, R9
+	VMASKMOVPS (R9), Y0, Y8
+	VADDPS     Y8, Y6, Y6
+	ADDQ       R8, R9
+
+add6End:
+added6:
 	// Store C and advance to the next rows.
 	MOVQ    columns+72(FP), R9
 	CMPQ    R9, $0x00000008
@@ -7585,6 +11482,51 @@ masked5:
 	JNZ          masked5
 
 maskedEnd5:
+	// Add C if fresh is 2.
+	MOVQ    fresh+80(FP), AX
+	CMPQ    AX, $0x00000002
+	JNE     added5
+	MOVQ    columns+72(FP), AX
+	CMPQ    AX, $0x00000008
+	JNE     add5Partial
+	MOVQ    DI, AX
+	VMOVUPS (AX), Y7
+	VADDPS  Y7, Y1, Y1
+	ADDQ    R8, AX
+	VMOVUPS (AX), Y7
+	VADDPS  Y7, Y2, Y2
+	ADDQ    R8, AX
+	VMOVUPS (AX), Y7
+	VADDPS  Y7, Y3, Y3
+	ADDQ    R8, AX
+	VMOVUPS (AX), Y7
+	VADDPS  Y7, Y4, Y4
+	ADDQ    R8, AX
+	VMOVUPS (AX), Y7
+	VADDPS  Y7, Y5, Y5
+	ADDQ    R8, AX
+	JMP     add5End
+
+add5Partial:
+	MOVQ       DI, AX
+	VMASKMOVPS (AX), Y0, Y7
+	VADDPS     Y7, Y1, Y1
+	ADDQ       R8, AX
+	VMASKMOVPS (AX), Y0, Y7
+	VADDPS     Y7, Y2, Y2
+	ADDQ       R8, AX
+	VMASKMOVPS (AX), Y0, Y7
+	VADDPS     Y7, Y3, Y3
+	ADDQ       R8, AX
+	VMASKMOVPS (AX), Y0, Y7
+	VADDPS     Y7, Y4, Y4
+	ADDQ       R8, AX
+	VMASKMOVPS (AX), Y0, Y7
+	VADDPS     Y7, Y5, Y5
+	ADDQ       R8, AX
+
+add5End:
+added5:
 	// Store C and advance to the next rows.
 	MOVQ    columns+72(FP), AX
 	CMPQ    AX, $0x00000008
@@ -7704,6 +11646,45 @@ masked4:
 	JNZ          masked4
 
 maskedEnd4:
+	// Add C if fresh is 2.
+	MOVQ    fresh+80(FP), AX
+	CMPQ    AX, $0x00000002
+	JNE     added4
+	MOVQ    columns+72(FP), AX
+	CMPQ    AX, $0x00000008
+	JNE     add4Partial
+	MOVQ    DI, AX
+	VMOVUPS (AX), Y6
+	VADDPS  Y6, Y1, Y1
+	ADDQ    R8, AX
+	VMOVUPS (AX), Y6
+	VADDPS  Y6, Y2, Y2
+	ADDQ    R8, AX
+	VMOVUPS (AX), Y6
+	VADDPS  Y6, Y3, Y3
+	ADDQ    R8, AX
+	VMOVUPS (AX), Y6
+	VADDPS  Y6, Y4, Y4
+	ADDQ    R8, AX
+	JMP     add4End
+
+add4Partial:
+	MOVQ       DI, AX
+	VMASKMOVPS (AX), Y0, Y6
+	VADDPS     Y6, Y1, Y1
+	ADDQ       R8, AX
+	VMASKMOVPS (AX), Y0, Y6
+	VADDPS     Y6, Y2, Y2
+	ADDQ       R8, AX
+	VMASKMOVPS (AX), Y0, Y6
+	VADDPS     Y6, Y3, Y3
+	ADDQ       R8, AX
+	VMASKMOVPS (AX), Y0, Y6
+	VADDPS     Y6, Y4, Y4
+	ADDQ       R8, AX
+
+add4End:
+added4:
 	// Store C and advance to the next rows.
 	MOVQ    columns+72(FP), AX
 	CMPQ    AX, $0x00000008
@@ -7809,6 +11790,39 @@ masked3:
 	JNZ          masked3
 
 maskedEnd3:
+	// Add C if fresh is 2.
+	MOVQ    fresh+80(FP), AX
+	CMPQ    AX, $0x00000002
+	JNE     added3
+	MOVQ    columns+72(FP), AX
+	CMPQ    AX, $0x00000008
+	JNE     add3Partial
+	MOVQ    DI, AX
+	VMOVUPS (AX), Y5
+	VADDPS  Y5, Y1, Y1
+	ADDQ    R8, AX
+	VMOVUPS (AX), Y5
+	VADDPS  Y5, Y2, Y2
+	ADDQ    R8, AX
+	VMOVUPS (AX), Y5
+	VADDPS  Y5, Y3, Y3
+	ADDQ    R8, AX
+	JMP     add3End
+
+add3Partial:
+	MOVQ       DI, AX
+	VMASKMOVPS (AX), Y0, Y5
+	VADDPS     Y5, Y1, Y1
+	ADDQ       R8, AX
+	VMASKMOVPS (AX), Y0, Y5
+	VADDPS     Y5, Y2, Y2
+	ADDQ       R8, AX
+	VMASKMOVPS (AX), Y0, Y5
+	VADDPS     Y5, Y3, Y3
+	ADDQ       R8, AX
+
+add3End:
+added3:
 	// Store C and advance to the next rows.
 	MOVQ    columns+72(FP), AX
 	CMPQ    AX, $0x00000008
@@ -7901,6 +11915,33 @@ masked2:
 	JNZ          masked2
 
 maskedEnd2:
+	// Add C if fresh is 2.
+	MOVQ    fresh+80(FP), AX
+	CMPQ    AX, $0x00000002
+	JNE     added2
+	MOVQ    columns+72(FP), AX
+	CMPQ    AX, $0x00000008
+	JNE     add2Partial
+	MOVQ    DI, AX
+	VMOVUPS (AX), Y4
+	VADDPS  Y4, Y1, Y1
+	ADDQ    R8, AX
+	VMOVUPS (AX), Y4
+	VADDPS  Y4, Y2, Y2
+	ADDQ    R8, AX
+	JMP     add2End
+
+add2Partial:
+	MOVQ       DI, AX
+	VMASKMOVPS (AX), Y0, Y4
+	VADDPS     Y4, Y1, Y1
+	ADDQ       R8, AX
+	VMASKMOVPS (AX), Y0, Y4
+	VADDPS     Y4, Y2, Y2
+	ADDQ       R8, AX
+
+add2End:
+added2:
 	// Store C and advance to the next rows.
 	MOVQ    columns+72(FP), AX
 	CMPQ    AX, $0x00000008
@@ -7980,6 +12021,27 @@ masked1:
 	JNZ          masked1
 
 maskedEnd1:
+	// Add C if fresh is 2.
+	MOVQ    fresh+80(FP), AX
+	CMPQ    AX, $0x00000002
+	JNE     added1
+	MOVQ    columns+72(FP), AX
+	CMPQ    AX, $0x00000008
+	JNE     add1Partial
+	MOVQ    DI, AX
+	VMOVUPS (AX), Y3
+	VADDPS  Y3, Y1, Y1
+	ADDQ    R8, AX
+	JMP     add1End
+
+add1Partial:
+	MOVQ       DI, AX
+	VMASKMOVPS (AX), Y0, Y3
+	VADDPS     Y3, Y1, Y1
+	ADDQ       R8, AX
+
+add1End:
+added1:
 	// Store C and advance to the next rows.
 	MOVQ    columns+72(FP), AX
 	CMPQ    AX, $0x00000008
@@ -8186,6 +12248,53 @@ masked8:
 	JNZ          masked8
 
 maskedEnd8:
+	// Add C if fresh is 2.
+	MOVQ      fresh+80(FP), R9
+	CMPQ      R9, $0x00000002
+	JNE       added8
+	MOVQ      DI, R9
+	VMOVUPS   (R9), Z17
+	VMOVUPS.Z 64(R9), K1, Z18
+	VADDPS    Z17, Z0, Z0
+	VADDPS    Z18, Z1, Z1
+	ADDQ      R8, R9
+	VMOVUPS   (R9), Z17
+	VMOVUPS.Z 64(R9), K1, Z18
+	VADDPS    Z17, Z2, Z2
+	VADDPS    Z18, Z3, Z3
+	ADDQ      R8, R9
+	VMOVUPS   (R9), Z17
+	VMOVUPS.Z 64(R9), K1, Z18
+	VADDPS    Z17, Z4, Z4
+	VADDPS    Z18, Z5, Z5
+	ADDQ      R8, R9
+	VMOVUPS   (R9), Z17
+	VMOVUPS.Z 64(R9), K1, Z18
+	VADDPS    Z17, Z6, Z6
+	VADDPS    Z18, Z7, Z7
+	ADDQ      R8, R9
+	VMOVUPS   (R9), Z17
+	VMOVUPS.Z 64(R9), K1, Z18
+	VADDPS    Z17, Z8, Z8
+	VADDPS    Z18, Z9, Z9
+	ADDQ      R8, R9
+	VMOVUPS   (R9), Z17
+	VMOVUPS.Z 64(R9), K1, Z18
+	VADDPS    Z17, Z10, Z10
+	VADDPS    Z18, Z11, Z11
+	ADDQ      R8, R9
+	VMOVUPS   (R9), Z17
+	VMOVUPS.Z 64(R9), K1, Z18
+	VADDPS    Z17, Z12, Z12
+	VADDPS    Z18, Z13, Z13
+	ADDQ      R8, R9
+	VMOVUPS   (R9), Z17
+	VMOVUPS.Z 64(R9), K1, Z18
+	VADDPS    Z17, Z14, Z14
+	VADDPS    Z18, Z15, Z15
+	ADDQ      R8, R9
+
+added8:
 	// Store C and advance to the next rows.
 	VMOVUPS Z0, (DI)
 	VMOVUPS Z1, K1, 64(DI)
@@ -8356,6 +12465,48 @@ masked7:
 	JNZ          masked7
 
 maskedEnd7:
+	// Add C if fresh is 2.
+	MOVQ      fresh+80(FP), AX
+	CMPQ      AX, $0x00000002
+	JNE       added7
+	MOVQ      DI, AX
+	VMOVUPS   (AX), Z15
+	VMOVUPS.Z 64(AX), K1, Z16
+	VADDPS    Z15, Z0, Z0
+	VADDPS    Z16, Z1, Z1
+	ADDQ      R8, AX
+	VMOVUPS   (AX), Z15
+	VMOVUPS.Z 64(AX), K1, Z16
+	VADDPS    Z15, Z2, Z2
+	VADDPS    Z16, Z3, Z3
+	ADDQ      R8, AX
+	VMOVUPS   (AX), Z15
+	VMOVUPS.Z 64(AX), K1, Z16
+	VADDPS    Z15, Z4, Z4
+	VADDPS    Z16, Z5, Z5
+	ADDQ      R8, AX
+	VMOVUPS   (AX), Z15
+	VMOVUPS.Z 64(AX), K1, Z16
+	VADDPS    Z15, Z6, Z6
+	VADDPS    Z16, Z7, Z7
+	ADDQ      R8, AX
+	VMOVUPS   (AX), Z15
+	VMOVUPS.Z 64(AX), K1, Z16
+	VADDPS    Z15, Z8, Z8
+	VADDPS    Z16, Z9, Z9
+	ADDQ      R8, AX
+	VMOVUPS   (AX), Z15
+	VMOVUPS.Z 64(AX), K1, Z16
+	VADDPS    Z15, Z10, Z10
+	VADDPS    Z16, Z11, Z11
+	ADDQ      R8, AX
+	VMOVUPS   (AX), Z15
+	VMOVUPS.Z 64(AX), K1, Z16
+	VADDPS    Z15, Z12, Z12
+	VADDPS    Z16, Z13, Z13
+	ADDQ      R8, AX
+
+added7:
 	// Store C and advance to the next rows.
 	VMOVUPS Z0, (DI)
 	VMOVUPS Z1, K1, 64(DI)
@@ -8494,6 +12645,43 @@ masked6:
 	JNZ          masked6
 
 maskedEnd6:
+	// Add C if fresh is 2.
+	MOVQ      fresh+80(FP), AX
+	CMPQ      AX, $0x00000002
+	JNE       added6
+	MOVQ      DI, AX
+	VMOVUPS   (AX), Z13
+	VMOVUPS.Z 64(AX), K1, Z14
+	VADDPS    Z13, Z0, Z0
+	VADDPS    Z14, Z1, Z1
+	ADDQ      R8, AX
+	VMOVUPS   (AX), Z13
+	VMOVUPS.Z 64(AX), K1, Z14
+	VADDPS    Z13, Z2, Z2
+	VADDPS    Z14, Z3, Z3
+	ADDQ      R8, AX
+	VMOVUPS   (AX), Z13
+	VMOVUPS.Z 64(AX), K1, Z14
+	VADDPS    Z13, Z4, Z4
+	VADDPS    Z14, Z5, Z5
+	ADDQ      R8, AX
+	VMOVUPS   (AX), Z13
+	VMOVUPS.Z 64(AX), K1, Z14
+	VADDPS    Z13, Z6, Z6
+	VADDPS    Z14, Z7, Z7
+	ADDQ      R8, AX
+	VMOVUPS   (AX), Z13
+	VMOVUPS.Z 64(AX), K1, Z14
+	VADDPS    Z13, Z8, Z8
+	VADDPS    Z14, Z9, Z9
+	ADDQ      R8, AX
+	VMOVUPS   (AX), Z13
+	VMOVUPS.Z 64(AX), K1, Z14
+	VADDPS    Z13, Z10, Z10
+	VADDPS    Z14, Z11, Z11
+	ADDQ      R8, AX
+
+added6:
 	// Store C and advance to the next rows.
 	VMOVUPS Z0, (DI)
 	VMOVUPS Z1, K1, 64(DI)
@@ -8618,6 +12806,38 @@ masked5:
 	JNZ          masked5
 
 maskedEnd5:
+	// Add C if fresh is 2.
+	MOVQ      fresh+80(FP), AX
+	CMPQ      AX, $0x00000002
+	JNE       added5
+	MOVQ      DI, AX
+	VMOVUPS   (AX), Z11
+	VMOVUPS.Z 64(AX), K1, Z12
+	VADDPS    Z11, Z0, Z0
+	VADDPS    Z12, Z1, Z1
+	ADDQ      R8, AX
+	VMOVUPS   (AX), Z11
+	VMOVUPS.Z 64(AX), K1, Z12
+	VADDPS    Z11, Z2, Z2
+	VADDPS    Z12, Z3, Z3
+	ADDQ      R8, AX
+	VMOVUPS   (AX), Z11
+	VMOVUPS.Z 64(AX), K1, Z12
+	VADDPS    Z11, Z4, Z4
+	VADDPS    Z12, Z5, Z5
+	ADDQ      R8, AX
+	VMOVUPS   (AX), Z11
+	VMOVUPS.Z 64(AX), K1, Z12
+	VADDPS    Z11, Z6, Z6
+	VADDPS    Z12, Z7, Z7
+	ADDQ      R8, AX
+	VMOVUPS   (AX), Z11
+	VMOVUPS.Z 64(AX), K1, Z12
+	VADDPS    Z11, Z8, Z8
+	VADDPS    Z12, Z9, Z9
+	ADDQ      R8, AX
+
+added5:
 	// Store C and advance to the next rows.
 	VMOVUPS Z0, (DI)
 	VMOVUPS Z1, K1, 64(DI)
@@ -8725,6 +12945,33 @@ masked4:
 	JNZ          masked4
 
 maskedEnd4:
+	// Add C if fresh is 2.
+	MOVQ      fresh+80(FP), AX
+	CMPQ      AX, $0x00000002
+	JNE       added4
+	MOVQ      DI, AX
+	VMOVUPS   (AX), Z9
+	VMOVUPS.Z 64(AX), K1, Z10
+	VADDPS    Z9, Z0, Z0
+	VADDPS    Z10, Z1, Z1
+	ADDQ      R8, AX
+	VMOVUPS   (AX), Z9
+	VMOVUPS.Z 64(AX), K1, Z10
+	VADDPS    Z9, Z2, Z2
+	VADDPS    Z10, Z3, Z3
+	ADDQ      R8, AX
+	VMOVUPS   (AX), Z9
+	VMOVUPS.Z 64(AX), K1, Z10
+	VADDPS    Z9, Z4, Z4
+	VADDPS    Z10, Z5, Z5
+	ADDQ      R8, AX
+	VMOVUPS   (AX), Z9
+	VMOVUPS.Z 64(AX), K1, Z10
+	VADDPS    Z9, Z6, Z6
+	VADDPS    Z10, Z7, Z7
+	ADDQ      R8, AX
+
+added4:
 	// Store C and advance to the next rows.
 	VMOVUPS Z0, (DI)
 	VMOVUPS Z1, K1, 64(DI)
@@ -8817,6 +13064,28 @@ masked3:
 	JNZ          masked3
 
 maskedEnd3:
+	// Add C if fresh is 2.
+	MOVQ      fresh+80(FP), AX
+	CMPQ      AX, $0x00000002
+	JNE       added3
+	MOVQ      DI, AX
+	VMOVUPS   (AX), Z7
+	VMOVUPS.Z 64(AX), K1, Z8
+	VADDPS    Z7, Z0, Z0
+	VADDPS    Z8, Z1, Z1
+	ADDQ      R8, AX
+	VMOVUPS   (AX), Z7
+	VMOVUPS.Z 64(AX), K1, Z8
+	VADDPS    Z7, Z2, Z2
+	VADDPS    Z8, Z3, Z3
+	ADDQ      R8, AX
+	VMOVUPS   (AX), Z7
+	VMOVUPS.Z 64(AX), K1, Z8
+	VADDPS    Z7, Z4, Z4
+	VADDPS    Z8, Z5, Z5
+	ADDQ      R8, AX
+
+added3:
 	// Store C and advance to the next rows.
 	VMOVUPS Z0, (DI)
 	VMOVUPS Z1, K1, 64(DI)
@@ -8895,6 +13164,23 @@ masked2:
 	JNZ          masked2
 
 maskedEnd2:
+	// Add C if fresh is 2.
+	MOVQ      fresh+80(FP), AX
+	CMPQ      AX, $0x00000002
+	JNE       added2
+	MOVQ      DI, AX
+	VMOVUPS   (AX), Z5
+	VMOVUPS.Z 64(AX), K1, Z6
+	VADDPS    Z5, Z0, Z0
+	VADDPS    Z6, Z1, Z1
+	ADDQ      R8, AX
+	VMOVUPS   (AX), Z5
+	VMOVUPS.Z 64(AX), K1, Z6
+	VADDPS    Z5, Z2, Z2
+	VADDPS    Z6, Z3, Z3
+	ADDQ      R8, AX
+
+added2:
 	// Store C and advance to the next rows.
 	VMOVUPS Z0, (DI)
 	VMOVUPS Z1, K1, 64(DI)
@@ -8959,6 +13245,18 @@ masked1:
 	JNZ          masked1
 
 maskedEnd1:
+	// Add C if fresh is 2.
+	MOVQ      fresh+80(FP), AX
+	CMPQ      AX, $0x00000002
+	JNE       added1
+	MOVQ      DI, AX
+	VMOVUPS   (AX), Z3
+	VMOVUPS.Z 64(AX), K1, Z4
+	VADDPS    Z3, Z0, Z0
+	VADDPS    Z4, Z1, Z1
+	ADDQ      R8, AX
+
+added1:
 	// Store C and advance to the next rows.
 	VMOVUPS Z0, (DI)
 	VMOVUPS Z1, K1, 64(DI)
@@ -9114,6 +13412,37 @@ masked8:
 	JNZ          masked8
 
 maskedEnd8:
+	// Add C if fresh is 2.
+	MOVQ      fresh+80(FP), R9
+	CMPQ      R9, $0x00000002
+	JNE       added8
+	MOVQ      DI, R9
+	VMOVUPS.Z (R9), K1, Z9
+	VADDPS    Z9, Z0, Z0
+	ADDQ      R8, R9
+	VMOVUPS.Z (R9), K1, Z9
+	VADDPS    Z9, Z1, Z1
+	ADDQ      R8, R9
+	VMOVUPS.Z (R9), K1, Z9
+	VADDPS    Z9, Z2, Z2
+	ADDQ      R8, R9
+	VMOVUPS.Z (R9), K1, Z9
+	VADDPS    Z9, Z3, Z3
+	ADDQ      R8, R9
+	VMOVUPS.Z (R9), K1, Z9
+	VADDPS    Z9, Z4, Z4
+	ADDQ      R8, R9
+	VMOVUPS.Z (R9), K1, Z9
+	VADDPS    Z9, Z5, Z5
+	ADDQ      R8, R9
+	VMOVUPS.Z (R9), K1, Z9
+	VADDPS    Z9, Z6, Z6
+	ADDQ      R8, R9
+	VMOVUPS.Z (R9), K1, Z9
+	VADDPS    Z9, Z7, Z7
+	ADDQ      R8, R9
+
+added8:
 	// Store C and advance to the next rows.
 	VMOVUPS Z0, K1, (DI)
 	ADDQ    R8, DI
@@ -9246,6 +13575,34 @@ masked7:
 	JNZ          masked7
 
 maskedEnd7:
+	// Add C if fresh is 2.
+	MOVQ      fresh+80(FP), AX
+	CMPQ      AX, $0x00000002
+	JNE       added7
+	MOVQ      DI, AX
+	VMOVUPS.Z (AX), K1, Z8
+	VADDPS    Z8, Z0, Z0
+	ADDQ      R8, AX
+	VMOVUPS.Z (AX), K1, Z8
+	VADDPS    Z8, Z1, Z1
+	ADDQ      R8, AX
+	VMOVUPS.Z (AX), K1, Z8
+	VADDPS    Z8, Z2, Z2
+	ADDQ      R8, AX
+	VMOVUPS.Z (AX), K1, Z8
+	VADDPS    Z8, Z3, Z3
+	ADDQ      R8, AX
+	VMOVUPS.Z (AX), K1, Z8
+	VADDPS    Z8, Z4, Z4
+	ADDQ      R8, AX
+	VMOVUPS.Z (AX), K1, Z8
+	VADDPS    Z8, Z5, Z5
+	ADDQ      R8, AX
+	VMOVUPS.Z (AX), K1, Z8
+	VADDPS    Z8, Z6, Z6
+	ADDQ      R8, AX
+
+added7:
 	// Store C and advance to the next rows.
 	VMOVUPS Z0, K1, (DI)
 	ADDQ    R8, DI
@@ -9351,6 +13708,31 @@ masked6:
 	JNZ          masked6
 
 maskedEnd6:
+	// Add C if fresh is 2.
+	MOVQ      fresh+80(FP), AX
+	CMPQ      AX, $0x00000002
+	JNE       added6
+	MOVQ      DI, AX
+	VMOVUPS.Z (AX), K1, Z7
+	VADDPS    Z7, Z0, Z0
+	ADDQ      R8, AX
+	VMOVUPS.Z (AX), K1, Z7
+	VADDPS    Z7, Z1, Z1
+	ADDQ      R8, AX
+	VMOVUPS.Z (AX), K1, Z7
+	VADDPS    Z7, Z2, Z2
+	ADDQ      R8, AX
+	VMOVUPS.Z (AX), K1, Z7
+	VADDPS    Z7, Z3, Z3
+	ADDQ      R8, AX
+	VMOVUPS.Z (AX), K1, Z7
+	VADDPS    Z7, Z4, Z4
+	ADDQ      R8, AX
+	VMOVUPS.Z (AX), K1, Z7
+	VADDPS    Z7, Z5, Z5
+	ADDQ      R8, AX
+
+added6:
 	// Store C and advance to the next rows.
 	VMOVUPS Z0, K1, (DI)
 	ADDQ    R8, DI
@@ -9447,6 +13829,28 @@ masked5:
 	JNZ          masked5
 
 maskedEnd5:
+	// Add C if fresh is 2.
+	MOVQ      fresh+80(FP), AX
+	CMPQ      AX, $0x00000002
+	JNE       added5
+	MOVQ      DI, AX
+	VMOVUPS.Z (AX), K1, Z6
+	VADDPS    Z6, Z0, Z0
+	ADDQ      R8, AX
+	VMOVUPS.Z (AX), K1, Z6
+	VADDPS    Z6, Z1, Z1
+	ADDQ      R8, AX
+	VMOVUPS.Z (AX), K1, Z6
+	VADDPS    Z6, Z2, Z2
+	ADDQ      R8, AX
+	VMOVUPS.Z (AX), K1, Z6
+	VADDPS    Z6, Z3, Z3
+	ADDQ      R8, AX
+	VMOVUPS.Z (AX), K1, Z6
+	VADDPS    Z6, Z4, Z4
+	ADDQ      R8, AX
+
+added5:
 	// Store C and advance to the next rows.
 	VMOVUPS Z0, K1, (DI)
 	ADDQ    R8, DI
@@ -9531,6 +13935,25 @@ masked4:
 	JNZ          masked4
 
 maskedEnd4:
+	// Add C if fresh is 2.
+	MOVQ      fresh+80(FP), AX
+	CMPQ      AX, $0x00000002
+	JNE       added4
+	MOVQ      DI, AX
+	VMOVUPS.Z (AX), K1, Z5
+	VADDPS    Z5, Z0, Z0
+	ADDQ      R8, AX
+	VMOVUPS.Z (AX), K1, Z5
+	VADDPS    Z5, Z1, Z1
+	ADDQ      R8, AX
+	VMOVUPS.Z (AX), K1, Z5
+	VADDPS    Z5, Z2, Z2
+	ADDQ      R8, AX
+	VMOVUPS.Z (AX), K1, Z5
+	VADDPS    Z5, Z3, Z3
+	ADDQ      R8, AX
+
+added4:
 	// Store C and advance to the next rows.
 	VMOVUPS Z0, K1, (DI)
 	ADDQ    R8, DI
@@ -9605,6 +14028,22 @@ masked3:
 	JNZ          masked3
 
 maskedEnd3:
+	// Add C if fresh is 2.
+	MOVQ      fresh+80(FP), AX
+	CMPQ      AX, $0x00000002
+	JNE       added3
+	MOVQ      DI, AX
+	VMOVUPS.Z (AX), K1, Z4
+	VADDPS    Z4, Z0, Z0
+	ADDQ      R8, AX
+	VMOVUPS.Z (AX), K1, Z4
+	VADDPS    Z4, Z1, Z1
+	ADDQ      R8, AX
+	VMOVUPS.Z (AX), K1, Z4
+	VADDPS    Z4, Z2, Z2
+	ADDQ      R8, AX
+
+added3:
 	// Store C and advance to the next rows.
 	VMOVUPS Z0, K1, (DI)
 	ADDQ    R8, DI
@@ -9670,6 +14109,19 @@ masked2:
 	JNZ          masked2
 
 maskedEnd2:
+	// Add C if fresh is 2.
+	MOVQ      fresh+80(FP), AX
+	CMPQ      AX, $0x00000002
+	JNE       added2
+	MOVQ      DI, AX
+	VMOVUPS.Z (AX), K1, Z3
+	VADDPS    Z3, Z0, Z0
+	ADDQ      R8, AX
+	VMOVUPS.Z (AX), K1, Z3
+	VADDPS    Z3, Z1, Z1
+	ADDQ      R8, AX
+
+added2:
 	// Store C and advance to the next rows.
 	VMOVUPS Z0, K1, (DI)
 	ADDQ    R8, DI
@@ -9726,6 +14178,16 @@ masked1:
 	JNZ          masked1
 
 maskedEnd1:
+	// Add C if fresh is 2.
+	MOVQ      fresh+80(FP), AX
+	CMPQ      AX, $0x00000002
+	JNE       added1
+	MOVQ      DI, AX
+	VMOVUPS.Z (AX), K1, Z2
+	VADDPS    Z2, Z0, Z0
+	ADDQ      R8, AX
+
+added1:
 	// Store C and advance to the next rows.
 	VMOVUPS Z0, K1, (DI)
 	ADDQ    R8, DI
@@ -9953,27 +14415,27 @@ tail:
 	LEAQ    (BX)(DI*4), R8
 	ANDQ    $0x00000fff, R8
 	CMPQ    R8, $0x00000fe0
-	JA      masked268
+	JA      masked457
 	VMOVUPS (BX)(DI*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded269
+	JMP     loaded458
 
-masked268:
+masked457:
 	VMASKMOVPS (BX)(DI*4), Y0, Y1
 
-loaded269:
+loaded458:
 	LEAQ    (SI)(DI*4), BX
 	ANDQ    $0x00000fff, BX
 	CMPQ    BX, $0x00000fe0
-	JA      masked270
+	JA      masked459
 	VMOVUPS (SI)(DI*4), Y2
 	VANDPS  Y0, Y2, Y2
-	JMP     loaded271
+	JMP     loaded460
 
-masked270:
+masked459:
 	VMASKMOVPS (SI)(DI*4), Y0, Y2
 
-loaded271:
+loaded460:
 	// isRight = (x ^ label<<31) >> 31
 	VPSLLD $0x1f, Y2, Y2
 	VXORPS Y1, Y2, Y2
@@ -9985,44 +14447,44 @@ loaded271:
 	VANDNPS      Y1, Y2, Y1
 	LEAQ         (CX)(DI*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored272
+	JZ           stored461
 	VMOVUPS      X0, (CX)
 	VEXTRACTF128 $0x01, Y0, X0
 	ADDQ         $0x00000010, CX
 
-stored272:
+stored461:
 	TESTQ   $0x00000002, AX
-	JZ      stored273
+	JZ      stored462
 	VMOVLPS X0, (CX)
 	VPSRLDQ $0x08, X0, X0
 	ADDQ    $0x00000008, CX
 
-stored273:
+stored462:
 	TESTQ  $0x00000001, AX
-	JZ     stored274
+	JZ     stored463
 	VMOVSS X0, (CX)
 
-stored274:
+stored463:
 	LEAQ         (DX)(DI*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored275
+	JZ           stored464
 	VMOVUPS      X1, (CX)
 	VEXTRACTF128 $0x01, Y1, X1
 	ADDQ         $0x00000010, CX
 
-stored275:
+stored464:
 	TESTQ   $0x00000002, AX
-	JZ      stored276
+	JZ      stored465
 	VMOVLPS X1, (CX)
 	VPSRLDQ $0x08, X1, X1
 	ADDQ    $0x00000008, CX
 
-stored276:
+stored465:
 	TESTQ  $0x00000001, AX
-	JZ     stored277
+	JZ     stored466
 	VMOVSS X1, (CX)
 
-stored277:
+stored466:
 done:
 	VZEROUPPER
 	RET
@@ -10069,39 +14531,39 @@ tail:
 	LEAQ    (DX)(DI*4), R8
 	ANDQ    $0x00000fff, R8
 	CMPQ    R8, $0x00000fe0
-	JA      masked278
+	JA      masked467
 	VMOVUPS (DX)(DI*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded279
+	JMP     loaded468
 
-masked278:
+masked467:
 	VMASKMOVPS (DX)(DI*4), Y0, Y1
 
-loaded279:
+loaded468:
 	LEAQ    (BX)(DI*4), R8
 	ANDQ    $0x00000fff, R8
 	CMPQ    R8, $0x00000fe0
-	JA      masked280
+	JA      masked469
 	VMOVUPS (BX)(DI*4), Y2
 	VANDPS  Y0, Y2, Y2
-	JMP     loaded281
+	JMP     loaded470
 
-masked280:
+masked469:
 	VMASKMOVPS (BX)(DI*4), Y0, Y2
 
-loaded281:
+loaded470:
 	LEAQ    (SI)(DI*4), BX
 	ANDQ    $0x00000fff, BX
 	CMPQ    BX, $0x00000fe0
-	JA      masked282
+	JA      masked471
 	VMOVUPS (SI)(DI*4), Y3
 	VANDPS  Y0, Y3, Y3
-	JMP     loaded283
+	JMP     loaded472
 
-masked282:
+masked471:
 	VMASKMOVPS (SI)(DI*4), Y0, Y3
 
-loaded283:
+loaded472:
 	// numerator = 1 where x > 0, else e
 	VCMPPS    $0x1e, lanes_00000000<>+0(SB), Y2, Y2
 	VBLENDVPS Y2, lanes_3f800000<>+0(SB), Y1, Y0
@@ -10113,57 +14575,47 @@ loaded283:
 	VSUBPS       Y3, Y0, Y0
 	LEAQ         (CX)(DI*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored284
+	JZ           stored473
 	VMOVUPS      X0, (CX)
 	VEXTRACTF128 $0x01, Y0, X0
 	ADDQ         $0x00000010, CX
 
-stored284:
+stored473:
 	TESTQ   $0x00000002, AX
-	JZ      stored285
+	JZ      stored474
 	VMOVLPS X0, (CX)
 	VPSRLDQ $0x08, X0, X0
 	ADDQ    $0x00000008, CX
 
-stored285:
+stored474:
 	TESTQ  $0x00000001, AX
-	JZ     stored286
+	JZ     stored475
 	VMOVSS X0, (CX)
 
-stored286:
+stored475:
 	LEAQ         (DX)(DI*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored287
+	JZ           stored476
 	VMOVUPS      X1, (CX)
 	VEXTRACTF128 $0x01, Y1, X1
 	ADDQ         $0x00000010, CX
 
-stored287:
+stored476:
 	TESTQ   $0x00000002, AX
-	JZ      stored288
+	JZ      stored477
 	VMOVLPS X1, (CX)
 	VPSRLDQ $0x08, X1, X1
 	ADDQ    $0x00000008, CX
 
-stored288:
+stored477:
 	TESTQ  $0x00000001, AX
-	JZ     stored289
+	JZ     stored478
 	VMOVSS X1, (CX)
 
-stored289:
+stored478:
 done:
 	VZEROUPPER
 	RET
-
-DATA lanes_00000000<>+0(SB)/4, $0x00000000
-DATA lanes_00000000<>+4(SB)/4, $0x00000000
-DATA lanes_00000000<>+8(SB)/4, $0x00000000
-DATA lanes_00000000<>+12(SB)/4, $0x00000000
-DATA lanes_00000000<>+16(SB)/4, $0x00000000
-DATA lanes_00000000<>+20(SB)/4, $0x00000000
-DATA lanes_00000000<>+24(SB)/4, $0x00000000
-DATA lanes_00000000<>+28(SB)/4, $0x00000000
-GLOBL lanes_00000000<>(SB), RODATA|NOPTR, $32
 
 // func gatherRecordsAVX2(records *float32, recordRow int, table *float32, tableRow int, indices []uint32, perRecord int, cols int)
 // Requires: AVX, MMX+
@@ -10287,54 +14739,54 @@ tail:
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fe0
-	JA      masked290
+	JA      masked479
 	VMOVUPS (CX)(DX*4), Y8
 	VANDPS  Y4, Y8, Y8
-	JMP     loaded291
+	JMP     loaded480
 
-masked290:
+masked479:
 	VMASKMOVPS (CX)(DX*4), Y4, Y8
 
-loaded291:
+loaded480:
 	VPMAXUD Y8, Y0, Y0
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fc0
-	JA      masked292
+	JA      masked481
 	VMOVUPS 32(CX)(DX*4), Y4
 	VANDPS  Y5, Y4, Y4
-	JMP     loaded293
+	JMP     loaded482
 
-masked292:
+masked481:
 	VMASKMOVPS 32(CX)(DX*4), Y5, Y4
 
-loaded293:
+loaded482:
 	VPMAXUD Y4, Y1, Y1
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fa0
-	JA      masked294
+	JA      masked483
 	VMOVUPS 64(CX)(DX*4), Y4
 	VANDPS  Y6, Y4, Y4
-	JMP     loaded295
+	JMP     loaded484
 
-masked294:
+masked483:
 	VMASKMOVPS 64(CX)(DX*4), Y6, Y4
 
-loaded295:
+loaded484:
 	VPMAXUD Y4, Y2, Y2
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000f80
-	JA      masked296
+	JA      masked485
 	VMOVUPS 96(CX)(DX*4), Y4
 	VANDPS  Y7, Y4, Y4
-	JMP     loaded297
+	JMP     loaded486
 
-masked296:
+masked485:
 	VMASKMOVPS 96(CX)(DX*4), Y7, Y4
 
-loaded297:
+loaded486:
 	VPMAXUD Y4, Y3, Y3
 
 done:

@@ -95,6 +95,22 @@ func sigmoid32(x float32) float32 {
 	return 1 / (e + 1)
 }
 
+// erf32 computes 1 - t·q(t)·e^(-x²) for t = 1/(1 + ErfP·|x|), and restores the sign.
+func erf32(x float32) float32 {
+	t := 1 / fma32(approx.ErfP, copySign(x, 1), 1)
+	q := fma32(approx.Erf5, t, approx.Erf4)
+	q = fma32(q, t, approx.Erf3)
+	q = fma32(q, t, approx.Erf2)
+	q = fma32(q, t, approx.Erf1)
+	return copySign(fma32(-(t*q), exp32(-(x*x)), 1), x)
+}
+
+func erfPortable(dst, src []float32) {
+	for i, x := range src {
+		dst[i] = erf32(x)
+	}
+}
+
 func expPortable(dst, src []float32) {
 	for i, x := range src {
 		dst[i] = exp32(x)

@@ -42,3 +42,13 @@ const (
 	// TwoThirdsBits is the bit pattern of float32(2/3), the lower bound of 1+f.
 	TwoThirdsBits = 0x3f2aaaab
 )
+
+// The coefficients of the error function: formula 7.1.26 of Abramowitz and Stegun, Handbook of Mathematical Functions.
+const (
+	ErfP = 0.3275911
+	Erf1 = 0.254829592
+	Erf2 = -0.284496736
+	Erf3 = 1.421413741
+	Erf4 = -1.453152027
+	Erf5 = 1.061405429
+)

@@ -12,6 +12,7 @@ import (
 const (
 	equal          = U8(0x00)
 	lessThan       = U8(0x11)
+	lessOrEqual    = U8(0x12)
 	greater        = U8(0x1e)
 	notEqual       = U8(0x04)
 	notLessOrEqual = U8(0x16)

@@ -27,7 +27,8 @@ func gemmPanel(s gemmShape) {
 	Doc(
 		fmt.Sprintf("%s adds A·B to C for a panel of %d to %d columns: m×k, k×columns and m×columns.",
 			s.name, (s.vectors-1)*s.lanes+1, s.vectors*s.lanes),
-		"Strides are in elements. Rows of B and C must be contiguous. If fresh is nonzero, C is treated as zero.",
+		"Strides are in elements. Rows of B and C must be contiguous. If fresh is nonzero, the sums start at zero.",
+		"If it is 2, C is added to them at the end.",
 		"whole is the number of leading rows of B that are safe to read with unmasked vector loads.",
 	)
 	p := panel{
@@ -154,6 +155,23 @@ func (p panel) block(rows int) {
 	k, done := Load(Param("k"), GP64()), Load(Param("whole"), GP64())
 	SUBQ(done, k)
 	loop("masked", k, p.mask.load)
+
+	Comment("Add C if fresh is 2.")
+	added := fmt.Sprintf("added%d", rows)
+	CMPQ(Load(Param("fresh"), GP64()), U32(2))
+	JNE(LabelRef(added))
+	p.specializeMask(fmt.Sprintf("add%d", rows), p.mask.load, func(last vectorMove) {
+		c := GP64()
+		MOVQ(p.c, c)
+		for i := range sums {
+			p.load(c, row, last)
+			for v := range row {
+				VADDPS(row[v], sums[i][v], sums[i][v])
+			}
+			ADDQ(p.cRow, c)
+		}
+	})
+	Label(added)
 
 	Comment("Store C and advance to the next rows.")
 	p.specializeMask(fmt.Sprintf("store%d", rows), p.mask.store, func(last vectorMove) {

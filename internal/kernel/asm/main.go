@@ -14,6 +14,7 @@ func main() {
 
 	elementwiseFunctions()
 	rowFunctions()
+	combineFunctions()
 	pairFunctions()
 	mathFunctions()
 	reductions()

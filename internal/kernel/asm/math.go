@@ -26,6 +26,8 @@ func mathFunctions() {
 		{"logAVX2", "logAVX2 sets dst[i] = log32(src[i]).", 2, log32},
 		{"tanhAVX2", "tanhAVX2 sets dst[i] = tanh32(src[i]).", 2, tanh32},
 		{"sigmoidAVX2", "sigmoidAVX2 sets dst[i] = sigmoid32(src[i]).", 2, sigmoid32},
+		{"erfAVX2", "erfAVX2 sets dst[i] = erf32(src[i]).", 2, erf32},
+		{"sqrtAVX2", "sqrtAVX2 sets dst[i] to the square root of src[i].", 2, func(x group) { emitEach(VSQRTPS, x, x) }},
 	} {
 		elementwise{
 			name: f.name, signature: "func(dst, src []float32)",
@@ -162,4 +164,25 @@ func sigmoid32(x group) {
 	emitEach(blend, x, e, numerator, numerator)
 	emitEach(VADDPS, constant(1), e, e)
 	emitEach(VDIVPS, e, numerator, x)
+}
+
+func erf32(x group) {
+	sign, t, q := x.newLike(), x.newLike(), x.newLike()
+	emitEach(VANDPS, constantBits(signBit), x, sign)
+	emitEach(VXORPS, sign, x, x)
+	Comment("t = 1 / (1 + ErfP*|x|); t *= q(t)")
+	emitEach(VMOVUPS, constant(1), q)
+	emitEach(VMOVAPS, q, t)
+	emitEach(VFMADD231PS, constant(approx.ErfP), x, t)
+	emitEach(VDIVPS, t, q, t)
+	emitEach(VMOVUPS, constant(approx.Erf5), q)
+	horner(q, t, approx.Erf4, approx.Erf3, approx.Erf2, approx.Erf1)
+	emitEach(VMULPS, q, t, t)
+	Comment("1 - t * e^(-x*x), with the sign of x")
+	emitEach(VMULPS, x, x, x)
+	emitEach(VXORPS, constantBits(signBit), x, x)
+	exp32(x)
+	emitEach(VFNMADD213PS, constant(1), t, x)
+	emitEach(VANDPS, constantBits(signBit-1), x, x)
+	emitEach(VORPS, sign, x, x)
 }

@@ -14,6 +14,8 @@ type rowwise struct {
 	strides []string
 	// indexed is the stream, if any, whose rows are selected by the parameter "indices".
 	indexed string
+	// column is the stream, if any, of which only the first element of each row is read. The body gets it as its scalar.
+	column string
 }
 
 // rowFunctions emits the loops over rows.
@@ -24,7 +26,8 @@ func rowFunctions() {
 	addBody := func(x []group, _ []VecVirtual) { emitEach(VADDPS, x[1], x[0], x[0]) }
 	pair := func(name, signature, doc string, dst access, body func([]group, []VecVirtual), indexed string) rowwise {
 		streams := []stream{{"dst", dst}, {"src", read}}
-		return rowwise{elementwise{name: name, signature: signature, doc: name + doc, streams: streams, body: body}, []string{"dstRow", "srcRow"}, indexed}
+		loop := elementwise{name: name, signature: signature, doc: name + doc, streams: streams, body: body}
+		return rowwise{elementwise: loop, strides: []string{"dstRow", "srcRow"}, indexed: indexed}
 	}
 	for _, r := range []rowwise{
 		pair("copyRowsAVX2", plain, " sets dst[r][c] = src[r][c].", write, copyBody, ""),
@@ -86,8 +89,18 @@ func (r rowwise) emit() {
 			ADDQ(U8(4), indices)
 		}
 	}
-	r.vectors = 2
-	r.loop(Load(Param("cols"), GP64()).(GPVirtual), bases, nil)
+	inner := elementwise{vectors: 2, body: r.body}
+	var innerBases []Register
+	var scalars []VecVirtual
+	for i, s := range r.streams {
+		if s.name == r.column {
+			scalars = append(scalars, YMM())
+			VBROADCASTSS(Mem{Base: bases[i]}, scalars[0])
+		} else {
+			inner.streams, innerBases = append(inner.streams, s), append(innerBases, bases[i])
+		}
+	}
+	inner.loop(Load(Param("cols"), GP64()).(GPVirtual), innerBases, scalars)
 	for i, s := range r.streams {
 		if s.name != r.indexed {
 			ADDQ(strides[r.strides[i]], bases[i])
