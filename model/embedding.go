@@ -288,12 +288,17 @@ func (m *Model) embed(ws *Workspace, b Batch) []Embedded {
 	}
 	for i, e := range m.embeddings {
 		to := &ws.embedded[i]
-		resize(&to.Values, b.Rows*e.Rows()*e.Dimension)
-		resize(&to.Mask, b.Rows*e.Length)
+		records := b
+		to.IsShared = b.isShared != nil && b.isShared[e.category]
+		if to.IsShared {
+			records.Rows = 1
+		}
+		resize(&to.Values, records.Rows*e.Rows()*e.Dimension)
+		resize(&to.Mask, records.Rows*e.Length)
 		if e.Length == 0 {
 			to.Mask = nil
 		}
-		m.Embed(i, b, to.Values, to.Mask)
+		m.Embed(i, records, to.Values, to.Mask)
 	}
 	return ws.embedded[:len(m.embeddings)]
 }

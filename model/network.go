@@ -1,6 +1,11 @@
 package model
 
-import "errors"
+import (
+	"bytes"
+	"errors"
+
+	"github.com/weir-ml/weir/internal/kernel/raw"
+)
 
 // Network computes the last layer's outputs for a model that a program defines. It is bound to one set of parameters
 // and must be safe for concurrent use. Package onnx has an implementation that does not need the program.
@@ -10,11 +15,20 @@ type Network interface {
 	Outputs(in Arrays, out []float32) error
 }
 
+// SharingNetwork is a Network that computes only once what depends only on the values that all records share.
+type SharingNetwork interface {
+	Network
+	// TakesShared declares that Outputs respects Arrays.SharesFeatures and Embedded.IsShared.
+	TakesShared()
+}
+
 // Arrays is a batch in the form that programs and networks take, with all embeddings looked up.
 type Arrays struct {
 	Rows int
 	// Features has Rows × Model.NumFeatures normalized values.
 	Features []float32
+	// SharesFeatures is set if all records have the features of the first.
+	SharesFeatures bool
 	// Raw has Rows × len(Schema.Raw) values.
 	Raw []string
 	// Embedded has one entry per embedding that the program declares.
@@ -27,6 +41,8 @@ type Embedded struct {
 	Values []float32
 	// Mask has Rows × Length values: 1 for a list element and 0 for padding. It is nil for an embedding without Length.
 	Mask []float32
+	// IsShared is set if Values and Mask have only one record, which stands for all.
+	IsShared bool
 }
 
 // ErrNoNetwork is returned when a program's model is evaluated without a Network.
@@ -51,5 +67,10 @@ func (m *Model) Infer(ws *Workspace, params []float32, b Batch) ([]float32, erro
 	}
 	m.checkLength("features", len(b.Features), b.Rows*m.features)
 	outputs := resize(&ws.networkOutputs, b.Rows*m.outputs)
-	return outputs, ws.network.Outputs(Arrays{Rows: b.Rows, Features: b.Features, Raw: b.Raw, Embedded: m.embed(ws, b)}, outputs)
+	if _, ok := ws.network.(SharingNetwork); !ok {
+		b.isShared = nil
+	}
+	in := Arrays{Rows: b.Rows, Features: b.Features, Raw: b.Raw, Embedded: m.embed(ws, b)}
+	in.SharesFeatures = b.isShared != nil && bytes.Equal(raw.Bytes(b.Features[m.features:]), raw.Bytes(b.Features[:len(b.Features)-m.features]))
+	return outputs, ws.network.Outputs(in, outputs)
 }

@@ -185,6 +185,10 @@ func (p *Predictor) Predict(ctx context.Context, r Records, out []float32, unkno
 	if err != nil {
 		return err
 	}
+	c.batch.isShared = nil
+	if broadcasts {
+		c.batch.isShared = c.broadcast.isShared
+	}
 	for first, end := 0, 0; first < r.Count; first = end {
 		err := ctx.Err()
 		if err != nil {

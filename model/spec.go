@@ -305,6 +305,8 @@ type Batch struct {
 	// Draws is the key of the random stream for dropout. It differs for every training step and replica.
 	Draws  random.Key
 	offset int // offset of a micro-batch in the replica's batch
+	// isShared, if not nil, marks the categories whose values are the same in all records.
+	isShared []bool
 }
 
 // Trained is the output of a train step: a model whose parameters are in a committed checkpoint.

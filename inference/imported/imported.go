@@ -154,7 +154,7 @@ func start(ctx context.Context, cfg Config, d foreign.Description, prefix string
 		if err := n.graph.Check(); err != nil { // An earlier release registered it without this check.
 			defects = append(defects, fmt.Sprintf("predictions may be wrong: %v; push the model again to run it with onnxruntime", err))
 		}
-		n.signature = d.Signature
+		n.signature, n.isByRecord = d.Signature, d.Records == 0
 		m, declared = n, n.graph.Batch()
 	default:
 		settings := make(map[string]string)

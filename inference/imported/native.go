@@ -17,6 +17,8 @@ type native struct {
 	graph     *onnx.Model
 	declared  *model.Signature // as declared in the model file
 	signature *model.Signature
+	// isByRecord is set once it is known that the records of a batch do not affect each other.
+	isByRecord bool
 }
 
 // openNative loads an ONNX model, calling read for each of its files.
@@ -55,7 +57,11 @@ func (n *native) Run(ctx context.Context, inputs []protocol.Tensor) ([]protocol.
 			return nil, protocol.Errorf(http.StatusBadRequest, "input %q: %v", n.signature.Inputs[i].Name, err)
 		}
 	}
-	results, err := n.graph.Run(all)
+	run := n.graph.Run
+	if n.isByRecord {
+		run = n.graph.RunRecords
+	}
+	results, err := run(all)
 	if err != nil { // The model passed a test at registration, so blame the request's values or sizes.
 		return nil, protocol.Errorf(http.StatusBadRequest, "prediction failed: %v", err)
 	}

@@ -19,6 +19,8 @@ const (
 	IsAtMost
 	// KeepIf is a unless b is 0. It is then -0, which any sum ignores.
 	KeepIf
+	// Leak is a·b if a is negative, and otherwise a.
+	Leak
 )
 
 // Operand is an argument of Combine.
@@ -97,7 +99,9 @@ func (op Operation) apply(a, b float32) float32 {
 		return max(a, b)
 	case op == Smaller:
 		return min(a, b)
-	case op == KeepIf && b != 0:
+	case op == Leak && a < 0:
+		return a * b
+	case op == Leak, op == KeepIf && b != 0:
 		return a
 	case op == KeepIf:
 		return math.Float32frombits(1 << 31)

@@ -16,6 +16,7 @@ var combineFuncs = [...][3]combineFunc{
 	IsLess:   {isLessAVX2, isLessColumnAAVX2, isLessColumnBAVX2},
 	IsAtMost: {isAtMostAVX2, isAtMostColumnAAVX2, isAtMostColumnBAVX2},
 	KeepIf:   {keepIfAVX2, keepIfColumnAAVX2, keepIfColumnBAVX2},
+	Leak:     {leakAVX2, leakColumnAAVX2, leakColumnBAVX2},
 }
 
 func combine(op Operation, dst Rows, a, b Operand, rows, cols int) {

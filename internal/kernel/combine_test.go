@@ -19,6 +19,7 @@ func TestCombineFollowsItsDefinition(t *testing.T) {
 		IsEqual:  func(a, b float32) float32 { return truth(a == b) },
 		IsLess:   func(a, b float32) float32 { return truth(a < b) },
 		IsAtMost: func(a, b float32) float32 { return truth(a <= b) },
+		Leak:     func(a, b float32) float32 { return []float32{a, a * b}[int(truth(a < 0))] },
 		KeepIf:   func(a, b float32) float32 { return []float32{a, float32(math.Copysign(0, -1))}[int(truth(b == 0))] },
 	}
 	for _, isa := range append(vectorISAs(), "portable") {

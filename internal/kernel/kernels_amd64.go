@@ -264,6 +264,21 @@ func keepIfColumnAAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float3
 //go:noescape
 func keepIfColumnBAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
 
+// leakAVX2 is a case of combinePortable.
+//
+//go:noescape
+func leakAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+
+// leakColumnAAVX2 is a case of combinePortable.
+//
+//go:noescape
+func leakColumnAAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+
+// leakColumnBAVX2 is a case of combinePortable.
+//
+//go:noescape
+func leakColumnBAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+
 // multiplyAddRowsAVX2 sets dst[r][c] = fma(a[r][c], b[r][c], dst[r][c]).
 //
 //go:noescape

@@ -5712,6 +5712,317 @@ done:
 	VZEROUPPER
 	RET
 
+// func leakAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·leakAVX2(SB), NOSPLIT, $0-64
+	MOVQ rows+48(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ a+16(FP), BX
+	MOVQ aRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ b+32(FP), DI
+	MOVQ bRow+40(FP), R8
+	SHLQ $0x02, R8
+
+row:
+	MOVQ cols+56(FP), R9
+	XORQ R10, R10
+
+groups:
+	CMPQ      R9, $0x00000010
+	JL        vectors
+	VMOVUPS   (BX)(R10*4), Y2
+	VMOVUPS   32(BX)(R10*4), Y3
+	VMOVUPS   (DI)(R10*4), Y0
+	VMOVUPS   32(DI)(R10*4), Y1
+	VCMPPS    $0x11, lanes_00000000<>+0(SB), Y2, Y4
+	VCMPPS    $0x11, lanes_00000000<>+0(SB), Y3, Y5
+	VMULPS    Y0, Y2, Y0
+	VMULPS    Y1, Y3, Y1
+	VBLENDVPS Y4, Y0, Y2, Y0
+	VBLENDVPS Y5, Y1, Y3, Y1
+	VMOVUPS   Y0, (CX)(R10*4)
+	VMOVUPS   Y1, 32(CX)(R10*4)
+	ADDQ      $0x00000010, R10
+	SUBQ      $0x00000010, R9
+	JMP       groups
+
+vectors:
+	CMPQ      R9, $0x00000008
+	JL        tail
+	VMOVUPS   (BX)(R10*4), Y1
+	VMOVUPS   (DI)(R10*4), Y0
+	VCMPPS    $0x11, lanes_00000000<>+0(SB), Y1, Y2
+	VMULPS    Y0, Y1, Y0
+	VBLENDVPS Y2, Y0, Y1, Y0
+	VMOVUPS   Y0, (CX)(R10*4)
+	ADDQ      $0x00000008, R10
+	SUBQ      $0x00000008, R9
+	JMP       vectors
+
+tail:
+	TESTQ   R9, R9
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R11
+	MOVQ    $0x00000020, R12
+	SUBQ    R9, R12
+	VMOVUPS (R11)(R12*4), Y0
+	LEAQ    (BX)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked362
+	VMOVUPS (BX)(R10*4), Y1
+	VANDPS  Y0, Y1, Y1
+	JMP     loaded363
+
+masked362:
+	VMASKMOVPS (BX)(R10*4), Y0, Y1
+
+loaded363:
+	LEAQ    (DI)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked364
+	VMOVUPS (DI)(R10*4), Y2
+	VANDPS  Y0, Y2, Y2
+	JMP     loaded365
+
+masked364:
+	VMASKMOVPS (DI)(R10*4), Y0, Y2
+
+loaded365:
+	VCMPPS       $0x11, lanes_00000000<>+0(SB), Y1, Y0
+	VMULPS       Y2, Y1, Y2
+	VBLENDVPS    Y0, Y2, Y1, Y2
+	LEAQ         (CX)(R10*4), R10
+	TESTQ        $0x00000004, R9
+	JZ           stored366
+	VMOVUPS      X2, (R10)
+	VEXTRACTF128 $0x01, Y2, X2
+	ADDQ         $0x00000010, R10
+
+stored366:
+	TESTQ   $0x00000002, R9
+	JZ      stored367
+	VMOVLPS X2, (R10)
+	VPSRLDQ $0x08, X2, X2
+	ADDQ    $0x00000008, R10
+
+stored367:
+	TESTQ  $0x00000001, R9
+	JZ     stored368
+	VMOVSS X2, (R10)
+
+stored368:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	ADDQ R8, DI
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func leakColumnAAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·leakColumnAAVX2(SB), NOSPLIT, $0-64
+	MOVQ rows+48(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ a+16(FP), BX
+	MOVQ aRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ b+32(FP), DI
+	MOVQ bRow+40(FP), R8
+	SHLQ $0x02, R8
+
+row:
+	VBROADCASTSS (BX), Y0
+	MOVQ         cols+56(FP), R9
+	XORQ         R10, R10
+
+groups:
+	CMPQ      R9, $0x00000010
+	JL        vectors
+	VMOVUPS   (DI)(R10*4), Y1
+	VMOVUPS   32(DI)(R10*4), Y2
+	VCMPPS    $0x11, lanes_00000000<>+0(SB), Y0, Y3
+	VCMPPS    $0x11, lanes_00000000<>+0(SB), Y0, Y4
+	VMULPS    Y1, Y0, Y1
+	VMULPS    Y2, Y0, Y2
+	VBLENDVPS Y3, Y1, Y0, Y1
+	VBLENDVPS Y4, Y2, Y0, Y2
+	VMOVUPS   Y1, (CX)(R10*4)
+	VMOVUPS   Y2, 32(CX)(R10*4)
+	ADDQ      $0x00000010, R10
+	SUBQ      $0x00000010, R9
+	JMP       groups
+
+vectors:
+	CMPQ      R9, $0x00000008
+	JL        tail
+	VMOVUPS   (DI)(R10*4), Y1
+	VCMPPS    $0x11, lanes_00000000<>+0(SB), Y0, Y2
+	VMULPS    Y1, Y0, Y1
+	VBLENDVPS Y2, Y1, Y0, Y1
+	VMOVUPS   Y1, (CX)(R10*4)
+	ADDQ      $0x00000008, R10
+	SUBQ      $0x00000008, R9
+	JMP       vectors
+
+tail:
+	TESTQ   R9, R9
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R11
+	MOVQ    $0x00000020, R12
+	SUBQ    R9, R12
+	VMOVUPS (R11)(R12*4), Y1
+	LEAQ    (DI)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked369
+	VMOVUPS (DI)(R10*4), Y2
+	VANDPS  Y1, Y2, Y2
+	JMP     loaded370
+
+masked369:
+	VMASKMOVPS (DI)(R10*4), Y1, Y2
+
+loaded370:
+	VCMPPS       $0x11, lanes_00000000<>+0(SB), Y0, Y1
+	VMULPS       Y2, Y0, Y2
+	VBLENDVPS    Y1, Y2, Y0, Y2
+	LEAQ         (CX)(R10*4), R10
+	TESTQ        $0x00000004, R9
+	JZ           stored371
+	VMOVUPS      X2, (R10)
+	VEXTRACTF128 $0x01, Y2, X2
+	ADDQ         $0x00000010, R10
+
+stored371:
+	TESTQ   $0x00000002, R9
+	JZ      stored372
+	VMOVLPS X2, (R10)
+	VPSRLDQ $0x08, X2, X2
+	ADDQ    $0x00000008, R10
+
+stored372:
+	TESTQ  $0x00000001, R9
+	JZ     stored373
+	VMOVSS X2, (R10)
+
+stored373:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	ADDQ R8, DI
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
+// func leakColumnBAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
+// Requires: AVX
+TEXT ·leakColumnBAVX2(SB), NOSPLIT, $0-64
+	MOVQ rows+48(FP), AX
+	MOVQ dst+0(FP), CX
+	MOVQ dstRow+8(FP), DX
+	SHLQ $0x02, DX
+	MOVQ a+16(FP), BX
+	MOVQ aRow+24(FP), SI
+	SHLQ $0x02, SI
+	MOVQ b+32(FP), DI
+	MOVQ bRow+40(FP), R8
+	SHLQ $0x02, R8
+
+row:
+	VBROADCASTSS (DI), Y0
+	MOVQ         cols+56(FP), R9
+	XORQ         R10, R10
+
+groups:
+	CMPQ      R9, $0x00000010
+	JL        vectors
+	VMOVUPS   (BX)(R10*4), Y3
+	VMOVUPS   32(BX)(R10*4), Y4
+	VCMPPS    $0x11, lanes_00000000<>+0(SB), Y3, Y5
+	VCMPPS    $0x11, lanes_00000000<>+0(SB), Y4, Y6
+	VMULPS    Y0, Y3, Y1
+	VMULPS    Y0, Y4, Y2
+	VBLENDVPS Y5, Y1, Y3, Y1
+	VBLENDVPS Y6, Y2, Y4, Y2
+	VMOVUPS   Y1, (CX)(R10*4)
+	VMOVUPS   Y2, 32(CX)(R10*4)
+	ADDQ      $0x00000010, R10
+	SUBQ      $0x00000010, R9
+	JMP       groups
+
+vectors:
+	CMPQ      R9, $0x00000008
+	JL        tail
+	VMOVUPS   (BX)(R10*4), Y2
+	VCMPPS    $0x11, lanes_00000000<>+0(SB), Y2, Y3
+	VMULPS    Y0, Y2, Y1
+	VBLENDVPS Y3, Y1, Y2, Y1
+	VMOVUPS   Y1, (CX)(R10*4)
+	ADDQ      $0x00000008, R10
+	SUBQ      $0x00000008, R9
+	JMP       vectors
+
+tail:
+	TESTQ   R9, R9
+	JZ      done
+	LEAQ    laneMask<>+0(SB), R11
+	MOVQ    $0x00000020, R12
+	SUBQ    R9, R12
+	VMOVUPS (R11)(R12*4), Y1
+	LEAQ    (BX)(R10*4), R11
+	ANDQ    $0x00000fff, R11
+	CMPQ    R11, $0x00000fe0
+	JA      masked374
+	VMOVUPS (BX)(R10*4), Y2
+	VANDPS  Y1, Y2, Y2
+	JMP     loaded375
+
+masked374:
+	VMASKMOVPS (BX)(R10*4), Y1, Y2
+
+loaded375:
+	VCMPPS       $0x11, lanes_00000000<>+0(SB), Y2, Y1
+	VMULPS       Y0, Y2, Y0
+	VBLENDVPS    Y1, Y0, Y2, Y0
+	LEAQ         (CX)(R10*4), R10
+	TESTQ        $0x00000004, R9
+	JZ           stored376
+	VMOVUPS      X0, (R10)
+	VEXTRACTF128 $0x01, Y0, X0
+	ADDQ         $0x00000010, R10
+
+stored376:
+	TESTQ   $0x00000002, R9
+	JZ      stored377
+	VMOVLPS X0, (R10)
+	VPSRLDQ $0x08, X0, X0
+	ADDQ    $0x00000008, R10
+
+stored377:
+	TESTQ  $0x00000001, R9
+	JZ     stored378
+	VMOVSS X0, (R10)
+
+stored378:
+done:
+	ADDQ DX, CX
+	ADDQ SI, BX
+	ADDQ R8, DI
+	DECQ AX
+	JNZ  row
+	VZEROUPPER
+	RET
+
 // func multiplyAddRowsAVX2(dst *float32, dstRow int, a *float32, aRow int, b *float32, bRow int, rows int, cols int)
 // Requires: AVX, FMA3
 TEXT ·multiplyAddRowsAVX2(SB), NOSPLIT, $0-64
@@ -5769,60 +6080,60 @@ tail:
 	LEAQ    (CX)(R10*4), R11
 	ANDQ    $0x00000fff, R11
 	CMPQ    R11, $0x00000fe0
-	JA      masked362
+	JA      masked379
 	VMOVUPS (CX)(R10*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded363
+	JMP     loaded380
 
-masked362:
+masked379:
 	VMASKMOVPS (CX)(R10*4), Y0, Y1
 
-loaded363:
+loaded380:
 	LEAQ    (BX)(R10*4), R11
 	ANDQ    $0x00000fff, R11
 	CMPQ    R11, $0x00000fe0
-	JA      masked364
+	JA      masked381
 	VMOVUPS (BX)(R10*4), Y2
 	VANDPS  Y0, Y2, Y2
-	JMP     loaded365
+	JMP     loaded382
 
-masked364:
+masked381:
 	VMASKMOVPS (BX)(R10*4), Y0, Y2
 
-loaded365:
+loaded382:
 	LEAQ    (DI)(R10*4), R11
 	ANDQ    $0x00000fff, R11
 	CMPQ    R11, $0x00000fe0
-	JA      masked366
+	JA      masked383
 	VMOVUPS (DI)(R10*4), Y3
 	VANDPS  Y0, Y3, Y3
-	JMP     loaded367
+	JMP     loaded384
 
-masked366:
+masked383:
 	VMASKMOVPS (DI)(R10*4), Y0, Y3
 
-loaded367:
+loaded384:
 	VFMADD231PS  Y3, Y2, Y1
 	LEAQ         (CX)(R10*4), R10
 	TESTQ        $0x00000004, R9
-	JZ           stored368
+	JZ           stored385
 	VMOVUPS      X1, (R10)
 	VEXTRACTF128 $0x01, Y1, X1
 	ADDQ         $0x00000010, R10
 
-stored368:
+stored385:
 	TESTQ   $0x00000002, R9
-	JZ      stored369
+	JZ      stored386
 	VMOVLPS X1, (R10)
 	VPSRLDQ $0x08, X1, X1
 	ADDQ    $0x00000008, R10
 
-stored369:
+stored386:
 	TESTQ  $0x00000001, R9
-	JZ     stored370
+	JZ     stored387
 	VMOVSS X1, (R10)
 
-stored370:
+stored387:
 done:
 	ADDQ DX, CX
 	ADDQ SI, BX
@@ -5854,7 +6165,7 @@ vectors1:
 	VXORPS Y2, Y2, Y2
 	MOVQ   categories+48(FP), DI
 
-category371:
+category388:
 	MOVLQZX      (BX), R8
 	IMUL3Q       $0x00000024, R8, R8
 	VADDSS       (DX)(R8*1), X0, X0
@@ -5870,7 +6181,7 @@ category371:
 	VADDSS       X3, X1, X1
 	ADDQ         $0x04, BX
 	DECQ         DI
-	JNZ          category371
+	JNZ          category388
 	VMOVUPS      Y2, (CX)
 	VMULPS       Y2, Y2, Y2
 	VEXTRACTF128 $0x01, Y2, X3
@@ -5897,7 +6208,7 @@ vectors2:
 	VXORPS Y3, Y3, Y3
 	MOVQ   categories+48(FP), DI
 
-category372:
+category389:
 	MOVLQZX      (BX), R8
 	IMUL3Q       $0x00000044, R8, R8
 	VADDSS       (DX)(R8*1), X0, X0
@@ -5917,7 +6228,7 @@ category372:
 	VADDSS       X4, X1, X1
 	ADDQ         $0x04, BX
 	DECQ         DI
-	JNZ          category372
+	JNZ          category389
 	VMOVUPS      Y2, (CX)
 	VMOVUPS      Y3, 32(CX)
 	VMULPS       Y2, Y2, Y2
@@ -5948,7 +6259,7 @@ vectors3:
 	VXORPS Y4, Y4, Y4
 	MOVQ   categories+48(FP), DI
 
-category373:
+category390:
 	MOVLQZX      (BX), R8
 	IMUL3Q       $0x00000064, R8, R8
 	VADDSS       (DX)(R8*1), X0, X0
@@ -5972,7 +6283,7 @@ category373:
 	VADDSS       X5, X1, X1
 	ADDQ         $0x04, BX
 	DECQ         DI
-	JNZ          category373
+	JNZ          category390
 	VMOVUPS      Y2, (CX)
 	VMOVUPS      Y3, 32(CX)
 	VMOVUPS      Y4, 64(CX)
@@ -6007,7 +6318,7 @@ vectors4:
 	VXORPS Y5, Y5, Y5
 	MOVQ   categories+48(FP), DI
 
-category374:
+category391:
 	MOVLQZX      (BX), R8
 	IMUL3Q       $0x00000084, R8, R8
 	VADDSS       (DX)(R8*1), X0, X0
@@ -6035,7 +6346,7 @@ category374:
 	VADDSS       X6, X1, X1
 	ADDQ         $0x04, BX
 	DECQ         DI
-	JNZ          category374
+	JNZ          category391
 	VMOVUPS      Y2, (CX)
 	VMOVUPS      Y3, 32(CX)
 	VMOVUPS      Y4, 64(CX)
@@ -6096,7 +6407,7 @@ vectors1:
 	VMOVUPS      (DX), Y1
 	MOVQ         categories+48(FP), R8
 
-category375:
+category392:
 	MOVLQZX      (SI), R9
 	IMUL3Q       $0x00000024, R9, R9
 	VADDSS       (AX)(R9*1), X0, X2
@@ -6107,7 +6418,7 @@ category375:
 	VMOVUPS      Y2, 4(AX)(R9*1)
 	ADDQ         $0x04, SI
 	DECQ         R8
-	JNZ          category375
+	JNZ          category392
 	ADDQ         $0x04, CX
 	ADDQ         $0x00000020, DX
 	DECQ         DI
@@ -6121,7 +6432,7 @@ vectors2:
 	VMOVUPS      32(DX), Y2
 	MOVQ         categories+48(FP), R8
 
-category376:
+category393:
 	MOVLQZX      (SI), R9
 	IMUL3Q       $0x00000044, R9, R9
 	VADDSS       (AX)(R9*1), X0, X3
@@ -6136,7 +6447,7 @@ category376:
 	VMOVUPS      Y3, 36(AX)(R9*1)
 	ADDQ         $0x04, SI
 	DECQ         R8
-	JNZ          category376
+	JNZ          category393
 	ADDQ         $0x04, CX
 	ADDQ         $0x00000040, DX
 	DECQ         DI
@@ -6151,7 +6462,7 @@ vectors3:
 	VMOVUPS      64(DX), Y3
 	MOVQ         categories+48(FP), R8
 
-category377:
+category394:
 	MOVLQZX      (SI), R9
 	IMUL3Q       $0x00000064, R9, R9
 	VADDSS       (AX)(R9*1), X0, X4
@@ -6170,7 +6481,7 @@ category377:
 	VMOVUPS      Y4, 68(AX)(R9*1)
 	ADDQ         $0x04, SI
 	DECQ         R8
-	JNZ          category377
+	JNZ          category394
 	ADDQ         $0x04, CX
 	ADDQ         $0x00000060, DX
 	DECQ         DI
@@ -6186,7 +6497,7 @@ vectors4:
 	VMOVUPS      96(DX), Y4
 	MOVQ         categories+48(FP), R8
 
-category378:
+category395:
 	MOVLQZX      (SI), R9
 	IMUL3Q       $0x00000084, R9, R9
 	VADDSS       (AX)(R9*1), X0, X5
@@ -6209,7 +6520,7 @@ category378:
 	VMOVUPS      Y5, 100(AX)(R9*1)
 	ADDQ         $0x04, SI
 	DECQ         R8
-	JNZ          category378
+	JNZ          category395
 	ADDQ         $0x04, CX
 	ADDQ         $0x00000080, DX
 	DECQ         DI
@@ -6385,15 +6696,15 @@ tail:
 	LEAQ    (DX)(BX*4), SI
 	ANDQ    $0x00000fff, SI
 	CMPQ    SI, $0x00000fe0
-	JA      masked379
+	JA      masked396
 	VMOVUPS (DX)(BX*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded380
+	JMP     loaded397
 
-masked379:
+masked396:
 	VMASKMOVPS (DX)(BX*4), Y0, Y1
 
-loaded380:
+loaded397:
 	VMOVAPS Y1, Y0
 
 	// Clamp. A NaN propagates because it is the second source.
@@ -6432,24 +6743,24 @@ loaded380:
 	VMULPS       Y1, Y0, Y0
 	LEAQ         (CX)(BX*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored381
+	JZ           stored398
 	VMOVUPS      X0, (CX)
 	VEXTRACTF128 $0x01, Y0, X0
 	ADDQ         $0x00000010, CX
 
-stored381:
+stored398:
 	TESTQ   $0x00000002, AX
-	JZ      stored382
+	JZ      stored399
 	VMOVLPS X0, (CX)
 	VPSRLDQ $0x08, X0, X0
 	ADDQ    $0x00000008, CX
 
-stored382:
+stored399:
 	TESTQ  $0x00000001, AX
-	JZ     stored383
+	JZ     stored400
 	VMOVSS X0, (CX)
 
-stored383:
+stored400:
 done:
 	VZEROUPPER
 	RET
@@ -6731,15 +7042,15 @@ tail:
 	LEAQ    (DX)(BX*4), SI
 	ANDQ    $0x00000fff, SI
 	CMPQ    SI, $0x00000fe0
-	JA      masked384
+	JA      masked401
 	VMOVUPS (DX)(BX*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded385
+	JMP     loaded402
 
-masked384:
+masked401:
 	VMASKMOVPS (DX)(BX*4), Y0, Y1
 
-loaded385:
+loaded402:
 	VMOVAPS Y1, Y0
 
 	// Scale denormal numbers by 2^23.
@@ -6785,24 +7096,24 @@ loaded385:
 	VORPS        Y1, Y3, Y0
 	LEAQ         (CX)(BX*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored386
+	JZ           stored403
 	VMOVUPS      X0, (CX)
 	VEXTRACTF128 $0x01, Y0, X0
 	ADDQ         $0x00000010, CX
 
-stored386:
+stored403:
 	TESTQ   $0x00000002, AX
-	JZ      stored387
+	JZ      stored404
 	VMOVLPS X0, (CX)
 	VPSRLDQ $0x08, X0, X0
 	ADDQ    $0x00000008, CX
 
-stored387:
+stored404:
 	TESTQ  $0x00000001, AX
-	JZ     stored388
+	JZ     stored405
 	VMOVSS X0, (CX)
 
-stored388:
+stored405:
 done:
 	VZEROUPPER
 	RET
@@ -7099,15 +7410,15 @@ tail:
 	LEAQ    (DX)(BX*4), SI
 	ANDQ    $0x00000fff, SI
 	CMPQ    SI, $0x00000fe0
-	JA      masked389
+	JA      masked406
 	VMOVUPS (DX)(BX*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded390
+	JMP     loaded407
 
-masked389:
+masked406:
 	VMASKMOVPS (DX)(BX*4), Y0, Y1
 
-loaded390:
+loaded407:
 	VMOVAPS Y1, Y0
 
 	// y = max(-2|x|, -40). A NaN propagates because it is the second source.
@@ -7148,24 +7459,24 @@ loaded390:
 	VORPS        Y1, Y3, Y0
 	LEAQ         (CX)(BX*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored391
+	JZ           stored408
 	VMOVUPS      X0, (CX)
 	VEXTRACTF128 $0x01, Y0, X0
 	ADDQ         $0x00000010, CX
 
-stored391:
+stored408:
 	TESTQ   $0x00000002, AX
-	JZ      stored392
+	JZ      stored409
 	VMOVLPS X0, (CX)
 	VPSRLDQ $0x08, X0, X0
 	ADDQ    $0x00000008, CX
 
-stored392:
+stored409:
 	TESTQ  $0x00000001, AX
-	JZ     stored393
+	JZ     stored410
 	VMOVSS X0, (CX)
 
-stored393:
+stored410:
 done:
 	VZEROUPPER
 	RET
@@ -7363,15 +7674,15 @@ tail:
 	LEAQ    (DX)(BX*4), SI
 	ANDQ    $0x00000fff, SI
 	CMPQ    SI, $0x00000fe0
-	JA      masked394
+	JA      masked411
 	VMOVUPS (DX)(BX*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded395
+	JMP     loaded412
 
-masked394:
+masked411:
 	VMASKMOVPS (DX)(BX*4), Y0, Y1
 
-loaded395:
+loaded412:
 	VMOVAPS Y1, Y0
 	VORPS   lanes_80000000<>+0(SB), Y0, Y1
 
@@ -7419,24 +7730,24 @@ loaded395:
 	VDIVPS       Y1, Y2, Y0
 	LEAQ         (CX)(BX*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored396
+	JZ           stored413
 	VMOVUPS      X0, (CX)
 	VEXTRACTF128 $0x01, Y0, X0
 	ADDQ         $0x00000010, CX
 
-stored396:
+stored413:
 	TESTQ   $0x00000002, AX
-	JZ      stored397
+	JZ      stored414
 	VMOVLPS X0, (CX)
 	VPSRLDQ $0x08, X0, X0
 	ADDQ    $0x00000008, CX
 
-stored397:
+stored414:
 	TESTQ  $0x00000001, AX
-	JZ     stored398
+	JZ     stored415
 	VMOVSS X0, (CX)
 
-stored398:
+stored415:
 done:
 	VZEROUPPER
 	RET
@@ -7638,15 +7949,15 @@ tail:
 	LEAQ    (DX)(BX*4), SI
 	ANDQ    $0x00000fff, SI
 	CMPQ    SI, $0x00000fe0
-	JA      masked399
+	JA      masked416
 	VMOVUPS (DX)(BX*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded400
+	JMP     loaded417
 
-masked399:
+masked416:
 	VMASKMOVPS (DX)(BX*4), Y0, Y1
 
-loaded400:
+loaded417:
 	VMOVAPS Y1, Y0
 	VANDPS  lanes_80000000<>+0(SB), Y0, Y1
 	VXORPS  Y1, Y0, Y0
@@ -7706,24 +8017,24 @@ loaded400:
 	VORPS        Y1, Y0, Y0
 	LEAQ         (CX)(BX*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored401
+	JZ           stored418
 	VMOVUPS      X0, (CX)
 	VEXTRACTF128 $0x01, Y0, X0
 	ADDQ         $0x00000010, CX
 
-stored401:
+stored418:
 	TESTQ   $0x00000002, AX
-	JZ      stored402
+	JZ      stored419
 	VMOVLPS X0, (CX)
 	VPSRLDQ $0x08, X0, X0
 	ADDQ    $0x00000008, CX
 
-stored402:
+stored419:
 	TESTQ  $0x00000001, AX
-	JZ     stored403
+	JZ     stored420
 	VMOVSS X0, (CX)
 
-stored403:
+stored420:
 done:
 	VZEROUPPER
 	RET
@@ -7832,37 +8143,37 @@ tail:
 	LEAQ    (DX)(BX*4), SI
 	ANDQ    $0x00000fff, SI
 	CMPQ    SI, $0x00000fe0
-	JA      masked404
+	JA      masked421
 	VMOVUPS (DX)(BX*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded405
+	JMP     loaded422
 
-masked404:
+masked421:
 	VMASKMOVPS (DX)(BX*4), Y0, Y1
 
-loaded405:
+loaded422:
 	VMOVAPS      Y1, Y0
 	VSQRTPS      Y0, Y0
 	LEAQ         (CX)(BX*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored406
+	JZ           stored423
 	VMOVUPS      X0, (CX)
 	VEXTRACTF128 $0x01, Y0, X0
 	ADDQ         $0x00000010, CX
 
-stored406:
+stored423:
 	TESTQ   $0x00000002, AX
-	JZ      stored407
+	JZ      stored424
 	VMOVLPS X0, (CX)
 	VPSRLDQ $0x08, X0, X0
 	ADDQ    $0x00000008, CX
 
-stored407:
+stored424:
 	TESTQ  $0x00000001, AX
-	JZ     stored408
+	JZ     stored425
 	VMOVSS X0, (CX)
 
-stored408:
+stored425:
 done:
 	VZEROUPPER
 	RET
@@ -7915,102 +8226,102 @@ tail:
 	LEAQ    (CX)(BX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fe0
-	JA      masked409
+	JA      masked426
 	VMOVUPS (CX)(BX*4), Y8
 	VANDPS  Y4, Y8, Y8
-	JMP     loaded410
+	JMP     loaded427
 
-masked409:
+masked426:
 	VMASKMOVPS (CX)(BX*4), Y4, Y8
 
-loaded410:
+loaded427:
 	LEAQ    (DX)(BX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fe0
-	JA      masked411
+	JA      masked428
 	VMOVUPS (DX)(BX*4), Y9
 	VANDPS  Y4, Y9, Y9
-	JMP     loaded412
+	JMP     loaded429
 
-masked411:
+masked428:
 	VMASKMOVPS (DX)(BX*4), Y4, Y9
 
-loaded412:
+loaded429:
 	VFMADD231PS Y8, Y9, Y0
 	LEAQ        (CX)(BX*4), AX
 	ANDQ        $0x00000fff, AX
 	CMPQ        AX, $0x00000fc0
-	JA          masked413
+	JA          masked430
 	VMOVUPS     32(CX)(BX*4), Y4
 	VANDPS      Y5, Y4, Y4
-	JMP         loaded414
+	JMP         loaded431
 
-masked413:
+masked430:
 	VMASKMOVPS 32(CX)(BX*4), Y5, Y4
 
-loaded414:
+loaded431:
 	LEAQ    (DX)(BX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fc0
-	JA      masked415
+	JA      masked432
 	VMOVUPS 32(DX)(BX*4), Y8
 	VANDPS  Y5, Y8, Y8
-	JMP     loaded416
+	JMP     loaded433
 
-masked415:
+masked432:
 	VMASKMOVPS 32(DX)(BX*4), Y5, Y8
 
-loaded416:
+loaded433:
 	VFMADD231PS Y4, Y8, Y1
 	LEAQ        (CX)(BX*4), AX
 	ANDQ        $0x00000fff, AX
 	CMPQ        AX, $0x00000fa0
-	JA          masked417
+	JA          masked434
 	VMOVUPS     64(CX)(BX*4), Y4
 	VANDPS      Y6, Y4, Y4
-	JMP         loaded418
+	JMP         loaded435
 
-masked417:
+masked434:
 	VMASKMOVPS 64(CX)(BX*4), Y6, Y4
 
-loaded418:
+loaded435:
 	LEAQ    (DX)(BX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fa0
-	JA      masked419
+	JA      masked436
 	VMOVUPS 64(DX)(BX*4), Y5
 	VANDPS  Y6, Y5, Y5
-	JMP     loaded420
+	JMP     loaded437
 
-masked419:
+masked436:
 	VMASKMOVPS 64(DX)(BX*4), Y6, Y5
 
-loaded420:
+loaded437:
 	VFMADD231PS Y4, Y5, Y2
 	LEAQ        (CX)(BX*4), AX
 	ANDQ        $0x00000fff, AX
 	CMPQ        AX, $0x00000f80
-	JA          masked421
+	JA          masked438
 	VMOVUPS     96(CX)(BX*4), Y4
 	VANDPS      Y7, Y4, Y4
-	JMP         loaded422
+	JMP         loaded439
 
-masked421:
+masked438:
 	VMASKMOVPS 96(CX)(BX*4), Y7, Y4
 
-loaded422:
+loaded439:
 	LEAQ    (DX)(BX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000f80
-	JA      masked423
+	JA      masked440
 	VMOVUPS 96(DX)(BX*4), Y5
 	VANDPS  Y7, Y5, Y5
-	JMP     loaded424
+	JMP     loaded441
 
-masked423:
+masked440:
 	VMASKMOVPS 96(DX)(BX*4), Y7, Y5
 
-loaded424:
+loaded441:
 	VFMADD231PS Y4, Y5, Y3
 
 done:
@@ -8071,54 +8382,54 @@ tail:
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fe0
-	JA      masked425
+	JA      masked442
 	VMOVUPS (CX)(DX*4), Y8
 	VANDPS  Y4, Y8, Y8
-	JMP     loaded426
+	JMP     loaded443
 
-masked425:
+masked442:
 	VMASKMOVPS (CX)(DX*4), Y4, Y8
 
-loaded426:
+loaded443:
 	VADDPS  Y8, Y0, Y0
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fc0
-	JA      masked427
+	JA      masked444
 	VMOVUPS 32(CX)(DX*4), Y4
 	VANDPS  Y5, Y4, Y4
-	JMP     loaded428
+	JMP     loaded445
 
-masked427:
+masked444:
 	VMASKMOVPS 32(CX)(DX*4), Y5, Y4
 
-loaded428:
+loaded445:
 	VADDPS  Y4, Y1, Y1
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fa0
-	JA      masked429
+	JA      masked446
 	VMOVUPS 64(CX)(DX*4), Y4
 	VANDPS  Y6, Y4, Y4
-	JMP     loaded430
+	JMP     loaded447
 
-masked429:
+masked446:
 	VMASKMOVPS 64(CX)(DX*4), Y6, Y4
 
-loaded430:
+loaded447:
 	VADDPS  Y4, Y2, Y2
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000f80
-	JA      masked431
+	JA      masked448
 	VMOVUPS 96(CX)(DX*4), Y4
 	VANDPS  Y7, Y4, Y4
-	JMP     loaded432
+	JMP     loaded449
 
-masked431:
+masked448:
 	VMASKMOVPS 96(CX)(DX*4), Y7, Y4
 
-loaded432:
+loaded449:
 	VADDPS Y4, Y3, Y3
 
 done:
@@ -8183,57 +8494,57 @@ tail:
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fe0
-	JA      masked433
+	JA      masked450
 	VMOVUPS (CX)(DX*4), Y8
 	VANDPS  Y4, Y8, Y8
-	JMP     loaded434
+	JMP     loaded451
 
-masked433:
+masked450:
 	VMASKMOVPS (CX)(DX*4), Y4, Y8
 
-loaded434:
+loaded451:
 	VSUBPS  Y8, Y8, Y8
 	VORPS   Y8, Y0, Y0
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fc0
-	JA      masked435
+	JA      masked452
 	VMOVUPS 32(CX)(DX*4), Y4
 	VANDPS  Y5, Y4, Y4
-	JMP     loaded436
+	JMP     loaded453
 
-masked435:
+masked452:
 	VMASKMOVPS 32(CX)(DX*4), Y5, Y4
 
-loaded436:
+loaded453:
 	VSUBPS  Y4, Y4, Y4
 	VORPS   Y4, Y1, Y1
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fa0
-	JA      masked437
+	JA      masked454
 	VMOVUPS 64(CX)(DX*4), Y4
 	VANDPS  Y6, Y4, Y4
-	JMP     loaded438
+	JMP     loaded455
 
-masked437:
+masked454:
 	VMASKMOVPS 64(CX)(DX*4), Y6, Y4
 
-loaded438:
+loaded455:
 	VSUBPS  Y4, Y4, Y4
 	VORPS   Y4, Y2, Y2
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000f80
-	JA      masked439
+	JA      masked456
 	VMOVUPS 96(CX)(DX*4), Y4
 	VANDPS  Y7, Y4, Y4
-	JMP     loaded440
+	JMP     loaded457
 
-masked439:
+masked456:
 	VMASKMOVPS 96(CX)(DX*4), Y7, Y4
 
-loaded440:
+loaded457:
 	VSUBPS Y4, Y4, Y4
 	VORPS  Y4, Y3, Y3
 
@@ -8294,57 +8605,57 @@ tail:
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fe0
-	JA      masked441
+	JA      masked458
 	VMOVUPS (CX)(DX*4), Y8
 	VANDPS  Y4, Y8, Y8
-	JMP     loaded442
+	JMP     loaded459
 
-masked441:
+masked458:
 	VMASKMOVPS (CX)(DX*4), Y4, Y8
 
-loaded442:
+loaded459:
 	VANDPS  lanes_7fffffff<>+0(SB), Y8, Y8
 	VMAXPS  Y8, Y0, Y0
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fc0
-	JA      masked443
+	JA      masked460
 	VMOVUPS 32(CX)(DX*4), Y4
 	VANDPS  Y5, Y4, Y4
-	JMP     loaded444
+	JMP     loaded461
 
-masked443:
+masked460:
 	VMASKMOVPS 32(CX)(DX*4), Y5, Y4
 
-loaded444:
+loaded461:
 	VANDPS  lanes_7fffffff<>+0(SB), Y4, Y4
 	VMAXPS  Y4, Y1, Y1
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fa0
-	JA      masked445
+	JA      masked462
 	VMOVUPS 64(CX)(DX*4), Y4
 	VANDPS  Y6, Y4, Y4
-	JMP     loaded446
+	JMP     loaded463
 
-masked445:
+masked462:
 	VMASKMOVPS 64(CX)(DX*4), Y6, Y4
 
-loaded446:
+loaded463:
 	VANDPS  lanes_7fffffff<>+0(SB), Y4, Y4
 	VMAXPS  Y4, Y2, Y2
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000f80
-	JA      masked447
+	JA      masked464
 	VMOVUPS 96(CX)(DX*4), Y4
 	VANDPS  Y7, Y4, Y4
-	JMP     loaded448
+	JMP     loaded465
 
-masked447:
+masked464:
 	VMASKMOVPS 96(CX)(DX*4), Y7, Y4
 
-loaded448:
+loaded465:
 	VANDPS lanes_7fffffff<>+0(SB), Y4, Y4
 	VMAXPS Y4, Y3, Y3
 
@@ -8406,60 +8717,60 @@ tail:
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fe0
-	JA      masked449
+	JA      masked466
 	VMOVUPS (CX)(DX*4), Y8
 	VANDPS  Y4, Y8, Y8
-	JMP     loaded450
+	JMP     loaded467
 
-masked449:
+masked466:
 	VMASKMOVPS (CX)(DX*4), Y4, Y8
 
-loaded450:
+loaded467:
 	VMOVUPS   lanes_ff800000<>+0(SB), Y9
 	VBLENDVPS Y4, Y8, Y9, Y8
 	VMAXPS    Y8, Y0, Y0
 	LEAQ      (CX)(DX*4), AX
 	ANDQ      $0x00000fff, AX
 	CMPQ      AX, $0x00000fc0
-	JA        masked451
+	JA        masked468
 	VMOVUPS   32(CX)(DX*4), Y4
 	VANDPS    Y5, Y4, Y4
-	JMP       loaded452
+	JMP       loaded469
 
-masked451:
+masked468:
 	VMASKMOVPS 32(CX)(DX*4), Y5, Y4
 
-loaded452:
+loaded469:
 	VMOVUPS   lanes_ff800000<>+0(SB), Y8
 	VBLENDVPS Y5, Y4, Y8, Y4
 	VMAXPS    Y4, Y1, Y1
 	LEAQ      (CX)(DX*4), AX
 	ANDQ      $0x00000fff, AX
 	CMPQ      AX, $0x00000fa0
-	JA        masked453
+	JA        masked470
 	VMOVUPS   64(CX)(DX*4), Y4
 	VANDPS    Y6, Y4, Y4
-	JMP       loaded454
+	JMP       loaded471
 
-masked453:
+masked470:
 	VMASKMOVPS 64(CX)(DX*4), Y6, Y4
 
-loaded454:
+loaded471:
 	VMOVUPS   lanes_ff800000<>+0(SB), Y5
 	VBLENDVPS Y6, Y4, Y5, Y4
 	VMAXPS    Y4, Y2, Y2
 	LEAQ      (CX)(DX*4), AX
 	ANDQ      $0x00000fff, AX
 	CMPQ      AX, $0x00000f80
-	JA        masked455
+	JA        masked472
 	VMOVUPS   96(CX)(DX*4), Y4
 	VANDPS    Y7, Y4, Y4
-	JMP       loaded456
+	JMP       loaded473
 
-masked455:
+masked472:
 	VMASKMOVPS 96(CX)(DX*4), Y7, Y4
 
-loaded456:
+loaded473:
 	VMOVUPS   lanes_ff800000<>+0(SB), Y5
 	VBLENDVPS Y7, Y4, Y5, Y4
 	VMAXPS    Y4, Y3, Y3
@@ -14415,27 +14726,27 @@ tail:
 	LEAQ    (BX)(DI*4), R8
 	ANDQ    $0x00000fff, R8
 	CMPQ    R8, $0x00000fe0
-	JA      masked457
+	JA      masked474
 	VMOVUPS (BX)(DI*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded458
+	JMP     loaded475
 
-masked457:
+masked474:
 	VMASKMOVPS (BX)(DI*4), Y0, Y1
 
-loaded458:
+loaded475:
 	LEAQ    (SI)(DI*4), BX
 	ANDQ    $0x00000fff, BX
 	CMPQ    BX, $0x00000fe0
-	JA      masked459
+	JA      masked476
 	VMOVUPS (SI)(DI*4), Y2
 	VANDPS  Y0, Y2, Y2
-	JMP     loaded460
+	JMP     loaded477
 
-masked459:
+masked476:
 	VMASKMOVPS (SI)(DI*4), Y0, Y2
 
-loaded460:
+loaded477:
 	// isRight = (x ^ label<<31) >> 31
 	VPSLLD $0x1f, Y2, Y2
 	VXORPS Y1, Y2, Y2
@@ -14447,44 +14758,44 @@ loaded460:
 	VANDNPS      Y1, Y2, Y1
 	LEAQ         (CX)(DI*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored461
+	JZ           stored478
 	VMOVUPS      X0, (CX)
 	VEXTRACTF128 $0x01, Y0, X0
 	ADDQ         $0x00000010, CX
 
-stored461:
+stored478:
 	TESTQ   $0x00000002, AX
-	JZ      stored462
+	JZ      stored479
 	VMOVLPS X0, (CX)
 	VPSRLDQ $0x08, X0, X0
 	ADDQ    $0x00000008, CX
 
-stored462:
+stored479:
 	TESTQ  $0x00000001, AX
-	JZ     stored463
+	JZ     stored480
 	VMOVSS X0, (CX)
 
-stored463:
+stored480:
 	LEAQ         (DX)(DI*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored464
+	JZ           stored481
 	VMOVUPS      X1, (CX)
 	VEXTRACTF128 $0x01, Y1, X1
 	ADDQ         $0x00000010, CX
 
-stored464:
+stored481:
 	TESTQ   $0x00000002, AX
-	JZ      stored465
+	JZ      stored482
 	VMOVLPS X1, (CX)
 	VPSRLDQ $0x08, X1, X1
 	ADDQ    $0x00000008, CX
 
-stored465:
+stored482:
 	TESTQ  $0x00000001, AX
-	JZ     stored466
+	JZ     stored483
 	VMOVSS X1, (CX)
 
-stored466:
+stored483:
 done:
 	VZEROUPPER
 	RET
@@ -14531,39 +14842,39 @@ tail:
 	LEAQ    (DX)(DI*4), R8
 	ANDQ    $0x00000fff, R8
 	CMPQ    R8, $0x00000fe0
-	JA      masked467
+	JA      masked484
 	VMOVUPS (DX)(DI*4), Y1
 	VANDPS  Y0, Y1, Y1
-	JMP     loaded468
+	JMP     loaded485
 
-masked467:
+masked484:
 	VMASKMOVPS (DX)(DI*4), Y0, Y1
 
-loaded468:
+loaded485:
 	LEAQ    (BX)(DI*4), R8
 	ANDQ    $0x00000fff, R8
 	CMPQ    R8, $0x00000fe0
-	JA      masked469
+	JA      masked486
 	VMOVUPS (BX)(DI*4), Y2
 	VANDPS  Y0, Y2, Y2
-	JMP     loaded470
+	JMP     loaded487
 
-masked469:
+masked486:
 	VMASKMOVPS (BX)(DI*4), Y0, Y2
 
-loaded470:
+loaded487:
 	LEAQ    (SI)(DI*4), BX
 	ANDQ    $0x00000fff, BX
 	CMPQ    BX, $0x00000fe0
-	JA      masked471
+	JA      masked488
 	VMOVUPS (SI)(DI*4), Y3
 	VANDPS  Y0, Y3, Y3
-	JMP     loaded472
+	JMP     loaded489
 
-masked471:
+masked488:
 	VMASKMOVPS (SI)(DI*4), Y0, Y3
 
-loaded472:
+loaded489:
 	// numerator = 1 where x > 0, else e
 	VCMPPS    $0x1e, lanes_00000000<>+0(SB), Y2, Y2
 	VBLENDVPS Y2, lanes_3f800000<>+0(SB), Y1, Y0
@@ -14575,44 +14886,44 @@ loaded472:
 	VSUBPS       Y3, Y0, Y0
 	LEAQ         (CX)(DI*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored473
+	JZ           stored490
 	VMOVUPS      X0, (CX)
 	VEXTRACTF128 $0x01, Y0, X0
 	ADDQ         $0x00000010, CX
 
-stored473:
+stored490:
 	TESTQ   $0x00000002, AX
-	JZ      stored474
+	JZ      stored491
 	VMOVLPS X0, (CX)
 	VPSRLDQ $0x08, X0, X0
 	ADDQ    $0x00000008, CX
 
-stored474:
+stored491:
 	TESTQ  $0x00000001, AX
-	JZ     stored475
+	JZ     stored492
 	VMOVSS X0, (CX)
 
-stored475:
+stored492:
 	LEAQ         (DX)(DI*4), CX
 	TESTQ        $0x00000004, AX
-	JZ           stored476
+	JZ           stored493
 	VMOVUPS      X1, (CX)
 	VEXTRACTF128 $0x01, Y1, X1
 	ADDQ         $0x00000010, CX
 
-stored476:
+stored493:
 	TESTQ   $0x00000002, AX
-	JZ      stored477
+	JZ      stored494
 	VMOVLPS X1, (CX)
 	VPSRLDQ $0x08, X1, X1
 	ADDQ    $0x00000008, CX
 
-stored477:
+stored494:
 	TESTQ  $0x00000001, AX
-	JZ     stored478
+	JZ     stored495
 	VMOVSS X1, (CX)
 
-stored478:
+stored495:
 done:
 	VZEROUPPER
 	RET
@@ -14739,54 +15050,54 @@ tail:
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fe0
-	JA      masked479
+	JA      masked496
 	VMOVUPS (CX)(DX*4), Y8
 	VANDPS  Y4, Y8, Y8
-	JMP     loaded480
+	JMP     loaded497
 
-masked479:
+masked496:
 	VMASKMOVPS (CX)(DX*4), Y4, Y8
 
-loaded480:
+loaded497:
 	VPMAXUD Y8, Y0, Y0
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fc0
-	JA      masked481
+	JA      masked498
 	VMOVUPS 32(CX)(DX*4), Y4
 	VANDPS  Y5, Y4, Y4
-	JMP     loaded482
+	JMP     loaded499
 
-masked481:
+masked498:
 	VMASKMOVPS 32(CX)(DX*4), Y5, Y4
 
-loaded482:
+loaded499:
 	VPMAXUD Y4, Y1, Y1
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000fa0
-	JA      masked483
+	JA      masked500
 	VMOVUPS 64(CX)(DX*4), Y4
 	VANDPS  Y6, Y4, Y4
-	JMP     loaded484
+	JMP     loaded501
 
-masked483:
+masked500:
 	VMASKMOVPS 64(CX)(DX*4), Y6, Y4
 
-loaded484:
+loaded501:
 	VPMAXUD Y4, Y2, Y2
 	LEAQ    (CX)(DX*4), AX
 	ANDQ    $0x00000fff, AX
 	CMPQ    AX, $0x00000f80
-	JA      masked485
+	JA      masked502
 	VMOVUPS 96(CX)(DX*4), Y4
 	VANDPS  Y7, Y4, Y4
-	JMP     loaded486
+	JMP     loaded503
 
-masked485:
+masked502:
 	VMASKMOVPS 96(CX)(DX*4), Y7, Y4
 
-loaded486:
+loaded503:
 	VPMAXUD Y4, Y3, Y3
 
 done:

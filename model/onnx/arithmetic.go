@@ -5,7 +5,6 @@ import (
 	"math"
 	"slices"
 
-	"github.com/weir-ml/weir/internal/kernel"
 	"gorgonia.org/tensor"
 )
 
@@ -264,34 +263,43 @@ func markNaN[T float32 | float64](x []T) []bool {
 	return to
 }
 
-// unary returns an elementwise operator. fast is an optional float32 kernel, slow handles other floats, and intFunc is
-// nil if integers are not supported.
-func unary(fast func(to, x []float32), slow func(float64) float64, intFunc func(int64) int64) func(*node) opFunc {
-	return func(*node) opFunc {
-		return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
-			shape := in[0].Shape()
-			var intCase func([]int64) tensor.Tensor
-			if intFunc != nil {
-				intCase = func(x []int64) tensor.Tensor { return dense(shape, mapSlice(x, intFunc)) }
-			}
-			return dispatch(in[0], func(x []float32) tensor.Tensor {
-				if fast == nil {
-					return dense(shape, mapFloat64(x, slow))
-				}
-				to := make([]float32, len(x))
-				fast(to, x)
-				return dense(shape, to)
-			}, func(x []float64) tensor.Tensor { return dense(shape, mapFloat64(x, slow)) }, intCase, nil, nil)
-		})
+// unaryFunction is an elementwise operator with one input. integer is nil if integers are not supported.
+type unaryFunction struct {
+	floats  func(to, x []float32)
+	double  func(float64) float64
+	integer func(int64) int64
+}
+
+// unary returns the constructor of a function without attributes. floats may be nil if double is fast enough.
+func unary(floats func(to, x []float32), double func(float64) float64, integer func(int64) int64) func(*node) unaryFunction {
+	if floats == nil {
+		floats = elementByElement(double)
+	}
+	return func(*node) unaryFunction { return unaryFunction{floats, double, integer} }
+}
+
+func elementByElement(f func(float64) float64) func(to, x []float32) {
+	return func(to, x []float32) {
+		for i, v := range x {
+			to[i] = float32(f(float64(v)))
+		}
 	}
 }
 
-func mapFloat64[T number](x []T, f func(float64) float64) []T {
-	to := make([]T, len(x))
-	for i, v := range x {
-		to[i] = T(f(float64(v)))
-	}
-	return to
+func applyUnary(n *node) opFunc {
+	f := unaryFunctionOf(n.GetOpType())(n)
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
+		shape := in[0].Shape()
+		var intCase func([]int64) tensor.Tensor
+		if f.integer != nil {
+			intCase = func(x []int64) tensor.Tensor { return dense(shape, mapSlice(x, f.integer)) }
+		}
+		return dispatch(in[0], func(x []float32) tensor.Tensor {
+			to := make([]float32, len(x))
+			f.floats(to, x)
+			return dense(shape, to)
+		}, func(x []float64) tensor.Tensor { return dense(shape, mapSlice(x, f.double)) }, intCase, nil, nil)
+	})
 }
 
 func mapSlice[T, R any](x []T, f func(T) R) []R {
@@ -304,47 +312,9 @@ func mapSlice[T, R any](x []T, f func(T) R) []R {
 
 func sigmoid(x float64) float64 { return 1 / (1 + math.Exp(-x)) }
 
-// erf uses formula 7.1.26 of Abramowitz and Stegun, Handbook of Mathematical Functions. Its error is below 1.5e-7.
-func erf(to, x []float32) {
-	for i, v := range x {
-		to[i] = -v * v
-	}
-	kernel.Exp(to, to)
-	for i, v := range x {
-		t := 1 / (1 + float64(0.3275911*math.Abs(float64(v))))
-		p := 1.421413741 + float64(t*(-1.453152027+float64(t*1.061405429)))
-		p = 0.254829592 + float64(t*(-0.284496736+float64(t*p)))
-		y := 1 - float64(float64(to[i])*t*p)
-		to[i] = float32(math.Copysign(y, float64(v)))
-	}
-}
-
-func gelu(n *node) opFunc {
-	approximate := n.str("approximate", "none") == "tanh"
-	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
-		x := values[float32](in[0])
-		to := make([]float32, len(x))
-		if approximate {
-			for i, v := range x {
-				to[i] = float32(math.Sqrt(2/math.Pi) * (float64(v) + float64(0.044715*float64(v)*float64(v)*float64(v))))
-			}
-			kernel.Tanh(to, to)
-		} else {
-			for i, v := range x {
-				to[i] = v * (1 / math.Sqrt2)
-			}
-			erf(to, slices.Clone(to))
-		}
-		for i, v := range x {
-			to[i] = v / 2 * (1 + to[i])
-		}
-		return dense(in[0].Shape(), to)
-	})
-}
-
 // activation returns an elementwise operator with the attributes alpha and beta, given their defaults.
-func activation(alpha, beta float32, f func(x, alpha, beta float64) float64) func(*node) opFunc {
-	return func(n *node) opFunc {
+func activation(alpha, beta float32, f func(x, alpha, beta float64) float64) func(*node) unaryFunction {
+	return func(n *node) unaryFunction {
 		alpha, beta := float64(n.float("alpha", alpha)), float64(n.float("beta", beta))
 		if n.GetOpType() == "Selu" {
 			beta = float64(n.float("gamma", float32(beta)))

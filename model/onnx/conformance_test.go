@@ -69,7 +69,7 @@ func operatorNames(t *testing.T) (names []string) {
 		t.Fatal(err)
 	}
 	for _, name := range regexp.MustCompile(`\b[A-Z]\w+`).FindAllString(string(source), -1) {
-		if standardOperator(name) != nil || classicOperator(name) != nil {
+		if standardOperator(name).exists() || classicOperator(name) != nil {
 			names = append(names, name)
 		}
 	}

@@ -23,21 +23,27 @@ func (n *node) body(name string, inputTypes ...elementType) *graph {
 }
 
 func ifThenElse(n *node) opFunc {
-	if c := n.constant(0); c != nil { // Common in exports, which branch on static shapes.
-		name := "else_branch"
-		if values[bool](c)[0] {
-			name = "then_branch"
-		}
-		g := n.body(name)
-		return func(in []tensor.Tensor) []tensor.Tensor { return g.run(nil, in[1:]) }
+	switch c := n.constant(0); { // A constant is common in exports, which branch on static shapes.
+	case c == nil:
+		n.body("then_branch")
+		n.body("else_branch")
+	case values[bool](c)[0]:
+		n.body("then_branch")
+	default:
+		n.body("else_branch")
 	}
-	thenBranch, elseBranch := n.body("then_branch"), n.body("else_branch")
 	return func(in []tensor.Tensor) []tensor.Tensor {
-		if values[bool](in[0])[0] {
-			return thenBranch.run(nil, in[1:1+len(thenBranch.captured)])
-		}
-		return elseBranch.run(nil, in[1+len(thenBranch.captured):])
+		body, first := n.branch(in[0])
+		return body.run(nil, in[first:][:len(body.captured)])
 	}
+}
+
+// branch returns the subgraph that If runs, and the index of its first captured value among the inputs.
+func (n *node) branch(condition tensor.Tensor) (body *graph, firstCaptured int) {
+	if len(n.bodies) == 1 || values[bool](condition)[0] {
+		return n.bodies[0], 1
+	}
+	return n.bodies[1], 1 + len(n.bodies[0].captured)
 }
 
 // maxIterations bounds a loop, since a tiny file can request any trip count.

@@ -7,14 +7,14 @@ import (
 	"strings"
 
 	"github.com/weir-ml/weir/internal/kernel"
-	"gorgonia.org/tensor"
+	"github.com/weir-ml/weir/model/onnx/internal/plan"
 )
 
 // window is the geometry of a convolution or pooling window, as (height, width) pairs. 1-D inputs are treated as images
 // of height 1.
 type window struct {
-	size, stride, dilation, padBegin, padEnd [2]int
-	out                                      [2]int
+	plan.Window
+	padBegin, padEnd [2]int
 }
 
 // pair converts a 1-D or 2-D attribute to a (height, width) pair. line is the height to use in the 1-D case.
@@ -31,32 +31,23 @@ func pair(list []int, fallback, line int) [2]int {
 	return [2]int{}
 }
 
-// images reshapes t to [records, channels, height, width].
-func images(t tensor.Tensor) tensor.Tensor {
-	switch shape := t.Shape(); len(shape) {
-	case 3:
-		return reshape(t, []int{shape[0], shape[1], 1, shape[2]})
-	case 4:
-		return t
-	}
-	fail("%w", &UnsupportedError{[]string{fmt.Sprintf("inputs of rank %d", t.Dims())}})
-	return nil
-}
-
 func (n *node) window(kernel, image []int) window {
 	line := len(kernel) == 1
-	w := window{size: pair(kernel, 1, 1), stride: pair(n.ints("strides"), 1, 1), dilation: pair(n.ints("dilations"), 1, 1)}
+	w := window{Size: pair(kernel, 1, 1), Stride: pair(n.ints("strides"), 1, 1), Dilation: pair(n.ints("dilations"), 1, 1)}
 	if line {
-		w.stride[0], w.dilation[0] = 1, 1
+		w.Stride[0], w.Dilation[0] = 1, 1
 	}
 	if pads := n.ints("pads"); len(pads) > 0 {
 		w.padBegin, w.padEnd = pair(pads[:len(pads)/2], 0, 0), pair(pads[len(pads)/2:], 0, 0)
 	}
 	auto := n.str("auto_pad", "NOTSET")
 	for i := range 2 {
-		extent := (w.size[i]-1)*w.dilation[i] + 1
+		if min(w.Size[i], w.Stride[i], w.Dilation[i]) < 1 || min(w.padBegin[i], w.padEnd[i]) < 0 {
+			fail("the sizes, strides and dilations of a window must be positive, and its pads must not be negative")
+		}
+		extent := (w.Size[i]-1)*w.Dilation[i] + 1
 		if auto == "SAME_UPPER" || auto == "SAME_LOWER" {
-			total := max(0, ((image[i]+w.stride[i]-1)/w.stride[i]-1)*w.stride[i]+extent-image[i])
+			total := max(0, ((image[i]+w.Stride[i]-1)/w.Stride[i]-1)*w.Stride[i]+extent-image[i])
 			w.padBegin[i], w.padEnd[i] = total/2, total-total/2
 			if auto == "SAME_LOWER" {
 				w.padBegin[i], w.padEnd[i] = w.padEnd[i], w.padBegin[i]
@@ -66,11 +57,11 @@ func (n *node) window(kernel, image []int) window {
 		if slack < 0 {
 			fail("an image of shape %v is too small", image)
 		}
-		w.out[i] = slack/w.stride[i] + 1
+		w.Out[i] = slack/w.Stride[i] + 1
 		if n.int("ceil_mode", 0) != 0 {
-			w.out[i] = (slack+w.stride[i]-1)/w.stride[i] + 1
-			if (w.out[i]-1)*w.stride[i] >= image[i]+w.padBegin[i] { // The last window must not start in the trailing padding.
-				w.out[i]--
+			w.Out[i] = (slack+w.Stride[i]-1)/w.Stride[i] + 1
+			if (w.Out[i]-1)*w.Stride[i] >= image[i]+w.padBegin[i] { // The last window must not start in the trailing padding.
+				w.Out[i]--
 			}
 		}
 	}
@@ -79,28 +70,7 @@ func (n *node) window(kernel, image []int) window {
 
 // inputIndex returns the input coordinate, in dimension i, of window element k at output position o. It may be in the
 // padding.
-func (w *window) inputIndex(i, o, k int) int { return o*w.stride[i] - w.padBegin[i] + k*w.dilation[i] }
-
-// span returns the range [first, end) of output positions for which window element k is inside the image.
-func (w *window) span(i, k, size int) (first, end int) {
-	shift := w.padBegin[i] - k*w.dilation[i]
-	first = max(0, (shift+w.stride[i]-1)/w.stride[i])
-	if size-1+shift < 0 {
-		return 0, 0
-	}
-	end = min(w.out[i], (size-1+shift)/w.stride[i]+1)
-	return first, max(first, end)
-}
-
-// paddedCount returns the number of window elements at output position o that are inside the padded image.
-func (w *window) paddedCount(i, o, size int) (count int) {
-	for k := range w.size[i] {
-		if w.inputIndex(i, o, k) < size+w.padEnd[i] {
-			count++
-		}
-	}
-	return count
-}
+func (w *window) inputIndex(i, o, k int) int { return o*w.Stride[i] - w.padBegin[i] + k*w.Dilation[i] }
 
 // checkWindow records unsupported window attributes. If the rank is known only at run time, the function images reports
 // an unsupported rank then.
@@ -118,152 +88,139 @@ func (n *node) checkWindow() {
 	}
 }
 
-func convolution(n *node) opFunc {
+// images returns x, which is [records, channels, height, width] or lacks the height, as [records, height, width, channels].
+func (t *tracer) images(x *plan.Array) *plan.Array {
+	shape := x.Shape()
+	if len(shape) == 3 {
+		x = t.Reshape(x, []int{shape[0], shape[1], 1, shape[2]})
+	} else if len(shape) != 4 {
+		fail("%w", &UnsupportedError{[]string{fmt.Sprintf("inputs of rank %d", len(shape))}})
+	}
+	return t.Transpose(x, []int{0, 2, 3, 1})
+}
+
+// channelsFirst is the inverse of images for an input of the given rank. The channels stay adjacent in memory.
+func (t *tracer) channelsFirst(x *plan.Array, rank int) *plan.Array {
+	x = t.Transpose(x, []int{0, 3, 1, 2})
+	if shape := x.Shape(); rank == 3 {
+		return t.Reshape(x, []int{shape[0], shape[1], shape[3]})
+	}
+	return x
+}
+
+// padded returns images that contain all windows.
+func (t *tracer) padded(x *plan.Array, w *window, fill float32) *plan.Array {
+	if size(x.Shape()) == 0 {
+		return x
+	}
+	before, after := make([]int, 4), make([]int, 4)
+	shape := slices.Clone(x.Shape())
+	for i := range 2 {
+		before[1+i], after[1+i] = w.padBegin[i], max(w.inputIndex(i, w.Out[i]-1, w.Size[i]-1)+1-shape[1+i], 0)
+		shape[1+i] += before[1+i] + after[1+i]
+	}
+	if size(shape) > 2*size(x.Shape()) {
+		checkedSize(shape)
+	}
+	return t.Pad(x, before, after, fill)
+}
+
+func lowerConv(n *node) lowering {
 	groups := n.int("group", 1)
 	n.checkWindow()
-	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
-		x, weight := images(in[0]), values[float32](in[1])
-		shape, units := x.Shape(), in[1].Shape()[0]
-		w := n.window(in[1].Shape()[2:], shape[2:])
-		depth := in[1].Shape()[1] * w.size[0] * w.size[1]
-		positions := w.out[0] * w.out[1]
-		if in[1].Shape()[1]*groups != shape[1] {
-			fail("the input has %d channels, but the weights expect %d", shape[1], in[1].Shape()[1]*groups)
+	checkGroups := func(shape []int) {
+		if len(shape) < 3 || groups < 1 || shape[0]%groups != 0 {
+			fail("weights of the shape %v do not have %d groups", shape, groups)
 		}
-		to := make([]float32, shape[0]*units*positions)
-		patches := make([]float32, depth*positions)
-		image, unitsPerGroup := shape[1]*shape[2]*shape[3], units/groups
-		pixels := values[float32](x)
-		for r := range shape[0] {
-			for g := range groups {
-				w.im2col(patches, pixels[r*image+g*image/groups:][:image/groups], shape[2], shape[3])
-				filters := weight[g*unitsPerGroup*depth:]
-				out := to[(r*units+g*unitsPerGroup)*positions:]
-				kernel.Product(false, false, unitsPerGroup, positions, depth, filters, depth, patches, positions, out, positions)
-			}
+	}
+	var weights *plan.Weights
+	var packedShape []int
+	if w := n.constant(1); w != nil {
+		weights = n.packWeights(w.Dims(), "filters", groups, func(shape []int, w []float32) *plan.Weights {
+			checkGroups(shape)
+			channels, area := shape[1], size(shape[2:])
+			return plan.Pack(area*channels, shape[0], groups, func(row, unit int) float32 { return w[(unit*channels+row%channels)*area+row/channels] })
+		})
+		packedShape = w.Shape()
+		n.makeLayer(weights)
+	}
+	return onlyFloats(func(t *tracer, in []*plan.Array) *plan.Array {
+		x, filters, shape := t.images(in[0]), weights, packedShape
+		if filters == nil {
+			shape = in[1].Shape()
+			checkGroups(shape)
+			filters = t.Weights(t.Transpose(t.asRows(t.images(in[1]), 1), []int{1, 0}), groups)
 		}
-		if bias := optional(in, 2); bias != nil {
-			for i, b := range values[float32](bias) {
-				for r := range shape[0] {
-					row := to[(r*units+i)*positions:][:positions]
-					for j := range row {
-						row[j] += b
-					}
-				}
-			}
+		if channels := x.Shape()[3]; shape[1]*groups != channels {
+			fail("the input has %d channels, but the weights expect %d", channels, shape[1]*groups)
 		}
-		return dense(w.shape(in[0], units), to)
+		w := n.window(shape[2:], x.Shape()[1:3])
+		x = t.Convolve(t.padded(x, &w, 0), filters, w.Window)
+		if bias := n.layer.biasOr(optional(in, 2)); bias != nil {
+			x = t.Combine(kernel.Plus, x, bias)
+		}
+		return t.channelsFirst(x, len(in[0].Shape()))
 	})
 }
 
-// shape returns the output shape for the given number of channels.
-func (w *window) shape(in tensor.Tensor, channels int) []int {
-	if in.Dims() == 3 {
-		return []int{in.Shape()[0], channels, w.out[1]}
+func lowerPool(n *node) lowering {
+	op, fill := kernel.Plus, float32(0)
+	if n.GetOpType() == "MaxPool" {
+		op, fill = kernel.Larger, float32(math.Inf(-1))
 	}
-	return []int{in.Shape()[0], channels, w.out[0], w.out[1]}
-}
-
-// im2col fills patches with one row per channel and window element, holding the input value at each output position.
-func (w *window) im2col(patches, image []float32, height, width int) {
-	clear(patches) // Padding is zero.
-	positions, row := w.out[0]*w.out[1], patches
-	for ; len(image) > 0; image = image[height*width:] {
-		for ky := range w.size[0] {
-			for kx := range w.size[1] {
-				first, end := w.span(1, kx, width)
-				for oy, last := w.span(0, ky, height); oy < last; oy++ {
-					line, from := row[oy*w.out[1]+first:oy*w.out[1]+end], image[w.inputIndex(0, oy, ky)*width:]
-					if w.stride[1] == 1 {
-						copy(line, from[w.inputIndex(1, first, kx):])
-						continue
-					}
-					for i := range line {
-						line[i] = from[w.inputIndex(1, first+i, kx)]
-					}
-				}
-				row = row[positions:]
-			}
-		}
-	}
-}
-
-func pool(n *node) opFunc {
-	mean := n.GetOpType() != "MaxPool" && n.GetOpType() != "GlobalMaxPool"
-	includePad, global := n.int("count_include_pad", 0) != 0, len(n.ints("kernel_shape")) == 0
 	n.checkWindow()
-	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
-		x := in[0]
-		if global {
-			x = reshape(x, []int{x.Shape()[0], x.Shape()[1], size(x.Shape()[2:])})
-		}
-		x = images(x)
-		shape := x.Shape()
-		size := n.ints("kernel_shape")
-		if global {
-			size = slices.Clone([]int(shape[2:]))
-		}
-		w := n.window(size, shape[2:])
-		positions := w.out[0] * w.out[1]
-		to := make([]float32, shape[0]*shape[1]*positions)
-		pixels := values[float32](x)
-		counts := w.counts(shape[2], shape[3], includePad)
-		for row := to; len(row) > 0; row, pixels = row[positions:], pixels[shape[2]*shape[3]:] {
-			if mean {
-				w.pool(row[:positions], pixels, shape[2], shape[3], true)
-				for i, count := range counts {
-					row[i] /= count
+	return onlyFloats(func(t *tracer, in []*plan.Array) *plan.Array {
+		x := t.images(in[0])
+		image := x.Shape()[1:3]
+		w := n.window(n.ints("kernel_shape"), image)
+		x = t.padded(x, &w, fill)
+		for i := range 2 { // A window is a column of rows.
+			var pooled *plan.Array
+			for k := range w.Size[i] {
+				if next := t.Slice(x, 1+i, k*w.Dilation[i], w.Out[i], w.Stride[i]); k == 0 {
+					pooled = next
+				} else {
+					pooled = t.Combine(op, pooled, next)
 				}
-				continue
 			}
-			for i := range row[:positions] {
-				row[i] = float32(math.Inf(-1))
-			}
-			w.pool(row[:positions], pixels, shape[2], shape[3], false)
+			x = pooled
 		}
-		if global {
-			return dense(append([]int{shape[0], shape[1]}, slices.Repeat([]int{1}, in[0].Dims()-2)...), to)
+		if op == kernel.Plus {
+			x = t.Combine(kernel.Over, x, w.counts(image, n.int("count_include_pad", 0) != 0))
 		}
-		return dense(w.shape(in[0], shape[1]), to)
+		return t.channelsFirst(x, len(in[0].Shape()))
 	})
-}
-
-// pool computes the sum of each window if add is set, and otherwise its maximum. It accumulates the results in the slice
-// to.
-func (w *window) pool(to, image []float32, height, width int, add bool) {
-	for ky := range w.size[0] {
-		for kx := range w.size[1] {
-			first, end := w.span(1, kx, width)
-			for oy, last := w.span(0, ky, height); oy < last; oy++ {
-				line, from := to[oy*w.out[1]+first:oy*w.out[1]+end], image[w.inputIndex(0, oy, ky)*width:]
-				at, stride := w.inputIndex(1, first, kx), w.stride[1]
-				if add {
-					for i := range line {
-						line[i] += from[at+i*stride]
-					}
-					continue
-				}
-				for i := range line {
-					line[i] = max(line[i], from[at+i*stride])
-				}
-			}
-		}
-	}
 }
 
 // counts returns each window's divisor for average pooling. It includes the padding if all is set.
-func (w *window) counts(height, width int, all bool) []float32 {
-	counts := make([]float32, w.out[0]*w.out[1])
-	ones := make([]float32, height*width)
-	for i := range ones {
-		ones[i] = 1
+func (w *window) counts(image []int, all bool) *plan.Array {
+	count := func(i, o int) (count int) {
+		first, end := 0, image[i]
+		if all {
+			first, end = -w.padBegin[i], end+w.padEnd[i]
+		}
+		for k := range w.Size[i] {
+			if index := w.inputIndex(i, o, k); first <= index && index < end {
+				count++
+			}
+		}
+		return count
 	}
-	if !all {
-		w.pool(counts, ones, height, width, true)
-		return counts
-	}
+	counts := make([]float32, w.Out[0]*w.Out[1])
 	for i := range counts {
-		counts[i] = float32(w.paddedCount(0, i/w.out[1], height) * w.paddedCount(1, i%w.out[1], width))
+		counts[i] = float32(count(0, i/w.Out[1]) * count(1, i%w.Out[1]))
 	}
-	return counts
+	return plan.Constant([]int{w.Out[0], w.Out[1], 1}, counts)
+}
+
+func lowerGlobalPool(n *node) lowering {
+	return onlyFloats(func(t *tracer, in []*plan.Array) *plan.Array {
+		shape, x := in[0].Shape(), t.asRows(in[0], 2)
+		if n.GetOpType() == "GlobalMaxPool" {
+			x = t.Reduce(slices.Max, x)
+		} else {
+			x = t.meanRows(x)
+		}
+		return t.Reshape(x, slices.Concat(shape[:2], slices.Repeat([]int{1}, len(shape)-2)))
+	})
 }

@@ -1,7 +1,6 @@
 package onnx
 
 import (
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -9,10 +8,11 @@ import (
 
 	"gorgonia.org/tensor"
 
+	"github.com/weir-ml/weir/model/onnx/internal/plan"
 	"github.com/weir-ml/weir/model/onnxpb"
 )
 
-// graph is a compiled graph: a list of steps that refer to values by index, which avoids name lookups at run time.
+// graph is a list of steps that refer to values by index. It is traced once for each shape of its inputs.
 type graph struct {
 	steps           []*step
 	inputs, outputs []int
@@ -20,8 +20,7 @@ type graph struct {
 	constants []tensor.Tensor
 	// captured lists the values that a subgraph reads from the enclosing graph.
 	captured []capture
-	// shapeCache is nil for subgraphs.
-	shapeCache *shapeCache
+	plans    planCache
 
 	// Used only while building:
 	indexes map[string]int
@@ -35,7 +34,9 @@ type capture struct{ outer, inner int }
 // step is a compiled node.
 type step struct {
 	node
+	// A step has either function or both. See tracer.step.
 	apply opFunc
+	lower lowering
 	// from and to are the value indexes of the inputs and outputs, or -1 for omitted ones.
 	from, to []int
 }
@@ -54,10 +55,38 @@ type builder struct {
 	unsupported map[string]bool
 	// omitted describes, by name, the optional outputs that their operators do not compute. They matter only if used.
 	omitted map[string]string
+	// uses counts by name how often the nodes and outputs of all graphs read a value.
+	uses   map[string]int
+	packed map[packing]*plan.Weights
+	// names counts the names of each constant, since a folded node may return its input.
+	names map[tensor.Tensor]int
+}
+
+// countUses fills b.uses.
+func (b *builder) countUses(content *onnxpb.GraphProto) {
+	for _, output := range content.GetOutput() {
+		b.uses[output.GetName()]++
+	}
+	for _, n := range content.GetNode() {
+		for _, name := range n.GetInput() {
+			b.uses[name]++
+		}
+		for _, a := range n.GetAttribute() {
+			if a.GetG() != nil {
+				b.countUses(a.GetG())
+			}
+		}
+	}
+}
+
+// isUnique reports whether only one node reads a constant, under any name.
+func (b *builder) isUnique(constant tensor.Tensor, name string) bool {
+	return b.uses[name] == 1 && b.names[constant] <= 1
 }
 
 func (b *builder) buildMain(content *onnxpb.GraphProto) (g *graph, err error) {
 	defer recoverError(&err)
+	b.countUses(content)
 	return b.build(content, nil, nil), nil
 }
 
@@ -74,6 +103,7 @@ func (b *builder) build(content *onnxpb.GraphProto, outer *graph, inputTypes []e
 		}
 		i := g.add(t.GetName(), elementType(t.GetDataType()))
 		g.constants[i] = value
+		b.names[value]++
 	}
 	for i, input := range content.GetInput() {
 		t := elementType(input.GetType().GetTensorType().GetElemType())
@@ -137,7 +167,7 @@ func (g *graph) find(name string) int {
 func (b *builder) addNode(g *graph, n *onnxpb.NodeProto) {
 	domain := domainOf(n.GetDomain())
 	operator := operatorNamed(domain, n.GetOpType())
-	if operator == nil {
+	if !operator.exists() {
 		b.missing[strings.TrimPrefix(domain+"."+n.GetOpType(), ".")] = true
 	}
 	if len(b.missing) > 0 {
@@ -158,10 +188,7 @@ func (b *builder) addNode(g *graph, n *onnxpb.NodeProto) {
 		known = known && g.constants[i] != nil
 	}
 	s.check()
-	func() {
-		defer s.annotatePanic()
-		s.apply = s.wrapOverflow(operator(&s.node))
-	}()
+	s.prepare(operator)
 	b.recordClasses(&s.node)
 	for _, body := range s.bodies {
 		known = known && len(body.captured) == 0
@@ -183,7 +210,33 @@ func (b *builder) addNode(g *graph, n *onnxpb.NodeProto) {
 		g.steps = append(g.steps, s)
 		return
 	}
-	s.run(g.constants, nil)
+	inputs := make([]tensor.Tensor, len(s.from))
+	copy(inputs, s.constants)
+	for i, isPacked := range s.packed {
+		if isPacked {
+			inputs[i] = nil
+		}
+	}
+	for i, output := range s.evaluate(inputs) {
+		if i < len(s.to) && s.to[i] >= 0 {
+			g.constants[s.to[i]] = output
+			b.names[output]++
+		}
+	}
+}
+
+// prepare sets the functions of a step.
+func (s *step) prepare(o operator) {
+	defer s.annotatePanic()
+	if o.apply != nil {
+		s.apply = s.wrapOverflow(o.apply(&s.node))
+	}
+	if o.lower != nil {
+		s.lower = o.lower(&s.node)
+	}
+	if s.isOnlyLowered {
+		s.apply = nil
+	}
 }
 
 // unsupportedError returns an *UnsupportedError for parts, or nil if it is empty.
@@ -194,35 +247,23 @@ func unsupportedError(parts map[string]bool) error {
 	return &UnsupportedError{slices.Sorted(maps.Keys(parts))}
 }
 
-// run computes the outputs of a step. buffer is scratch space for the input list, and is returned for reuse.
-func (s *step) run(values, buffer []tensor.Tensor) []tensor.Tensor {
-	defer s.annotatePanic()
-	buffer = buffer[:0]
-	for _, i := range s.from {
-		if i < 0 {
-			buffer = append(buffer, nil)
-			continue
-		}
-		buffer = append(buffer, values[i])
-	}
-	outputs := s.apply(buffer)
-	for i, to := range s.to {
-		if to >= 0 && i < len(outputs) { // Further outputs are used only in training.
-			values[to] = outputs[i]
-		}
-	}
-	return buffer
-}
-
 // annotatePanic adds the node's name to a panic in progress. It must be deferred.
 func (s *step) annotatePanic() {
-	switch r := recover().(type) {
-	case nil:
-	case failure:
-		panic(failure{fmt.Errorf("%s: %w", &s.node, r.error)})
-	default:
-		panic(failure{fmt.Errorf("%s: shape mismatch: %v", &s.node, r)})
+	if r := recover(); r != nil {
+		panic(s.annotated(r))
 	}
+}
+
+// annotated returns the value of a panic with the name of the node. s may be nil.
+func (s *step) annotated(r any) failure {
+	f, ok := r.(failure)
+	if !ok {
+		f = failure{fmt.Errorf("shape mismatch: %v", r)}
+	}
+	if s == nil {
+		return f
+	}
+	return failure{fmt.Errorf("%s: %w", &s.node, f.error)}
 }
 
 // finish releases build-time state and unused constants. It returns the size of the remaining constants in bytes.
@@ -262,40 +303,4 @@ func tensorBytes(t tensor.Tensor) int64 {
 		return 0
 	}
 	return int64(t.Size()) * int64(t.Dtype().Size())
-}
-
-// run executes the graph. inputs and captured are in the order of g.inputs and g.captured.
-func (g *graph) run(inputs, captured []tensor.Tensor) []tensor.Tensor {
-	values := slices.Clone(g.constants)
-	for i, to := range g.inputs {
-		values[to] = inputs[i]
-	}
-	for i, c := range g.captured {
-		values[c.inner] = captured[i]
-	}
-	var known []tensor.Tensor
-	var shapes string
-	if g.shapeCache != nil {
-		known, shapes = g.shapeCache.lookup(inputs)
-	}
-	for i, value := range known {
-		values[g.shapeCache.values[i]] = value
-	}
-	var buffer []tensor.Tensor
-	for i, s := range g.steps {
-		if known == nil || !g.shapeCache.steps[i] {
-			buffer = s.run(values, buffer)
-		}
-	}
-	if g.shapeCache != nil && known == nil {
-		g.shapeCache.store(shapes, values)
-	}
-	outputs := make([]tensor.Tensor, len(g.outputs))
-	for i, from := range g.outputs {
-		outputs[i] = values[from]
-		if outputs[i] == nil {
-			panic(failure{errors.New("no node produces one of the outputs")})
-		}
-	}
-	return outputs
 }

@@ -3,7 +3,6 @@ package onnx
 import (
 	"cmp"
 	"slices"
-	"strings"
 
 	"gorgonia.org/tensor"
 )
@@ -174,98 +173,4 @@ func topK(n *node) opFunc {
 		}
 		return []tensor.Tensor{dense(result, best), dense(result, positions)}
 	}
-}
-
-// einsum implements Einsum for one or two operands by reducing it to a batched matrix product.
-func einsum(n *node) opFunc {
-	left, result, isExplicit := strings.Cut(strings.ReplaceAll(n.str("equation", ""), " ", ""), "->")
-	terms := strings.Split(left, ",")
-	if !isExplicit || len(terms) > 2 || strings.Contains(left, ".") {
-		fail("%w", &UnsupportedError{[]string{"Einsum with the equation " + n.str("equation", "")}})
-	}
-	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
-		sizes := make(map[rune]int)
-		for i, term := range terms {
-			if len(term) != in[i].Dims() {
-				fail("%s does not match %d dimensions", term, in[i].Dims())
-			}
-			for d, letter := range term {
-				if known, seen := sizes[letter]; !seen || known == 1 {
-					sizes[letter] = in[i].Shape()[d]
-				} else if known != in[i].Shape()[d] && in[i].Shape()[d] != 1 {
-					fail("subscript %c has the sizes %d and %d", letter, known, in[i].Shape()[d])
-				}
-			}
-		}
-		other, second := cast(dense(nil, []float32{1}), in[0].Dtype()), ""
-		if len(terms) == 2 {
-			other, second = in[1], terms[1]
-		}
-		return sumProducts(in[0], other, terms[0], second, result, sizes)
-	})
-}
-
-// sumProducts contracts a and b. It classifies the subscripts as batch, row, column or summed (inner)
-// dimensions.
-func sumProducts(a, b tensor.Tensor, labelsA, labelsB, result string, sizes map[rune]int) tensor.Tensor {
-	var batch, rows, cols, inner []rune
-	for i, letter := range labelsA {
-		switch inSecond, inResult := strings.ContainsRune(labelsB, letter), strings.ContainsRune(result, letter); {
-		case strings.ContainsRune(labelsA[:i], letter): // the diagonal
-		case inSecond && inResult:
-			batch = append(batch, letter)
-		case inResult:
-			rows = append(rows, letter)
-		default:
-			inner = append(inner, letter)
-		}
-	}
-	for i, letter := range labelsB {
-		switch {
-		case strings.ContainsRune(labelsA+labelsB[:i], letter):
-		case strings.ContainsRune(result, letter):
-			cols = append(cols, letter)
-		default:
-			inner = append(inner, letter)
-		}
-	}
-	extent := func(letters []rune) int {
-		n := 1
-		for _, letter := range letters {
-			n *= sizes[letter]
-		}
-		return n
-	}
-	x := arrangeOperand(a, labelsA, slices.Concat(batch, rows, inner), sizes, []int{extent(batch), extent(rows), extent(inner)})
-	y := arrangeOperand(b, labelsB, slices.Concat(batch, inner, cols), sizes, []int{extent(batch), extent(inner), extent(cols)})
-	product := matMul(nil)([]tensor.Tensor{x, y})[0]
-	letters := slices.Concat(batch, rows, cols)
-	shape, order := make([]int, len(letters)), make([]int, len(letters))
-	for i, letter := range letters {
-		shape[i] = sizes[letter]
-	}
-	for i, letter := range []rune(result) {
-		order[i] = slices.Index(letters, letter)
-		if order[i] < 0 {
-			fail("no input has the subscript %c", letter)
-		}
-	}
-	return transpose(reshape(product, shape), order)
-}
-
-// arrangeOperand permutes the dimensions of t into the order of letters, broadcasts the missing ones and reshapes the
-// result.
-func arrangeOperand(t tensor.Tensor, names string, letters []rune, sizes map[rune]int, shape []int) tensor.Tensor {
-	v, steps := view{}, strides(t.Shape())
-	for _, letter := range letters {
-		stride := 0
-		for d, name := range names { // A repeated subscript selects the diagonal.
-			if name == letter && t.Shape()[d] != 1 { // A dimension of 1 is broadcast.
-				stride += steps[d]
-			}
-		}
-		v.shape = append(v.shape, sizes[letter])
-		v.strides = append(v.strides, stride)
-	}
-	return reshape(v.materialize(t), shape)
 }

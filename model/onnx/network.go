@@ -2,6 +2,7 @@ package onnx
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 
 	"gorgonia.org/tensor"
@@ -20,8 +21,8 @@ const (
 // Network is a model.Network that runs the ONNX graph exported from a user's program. The graph takes the model's
 // tensors as named inputs, so all versions from a training job share one file.
 type Network struct {
-	graph *Model
-	model *model.Model
+	graph   *Model
+	sources []source // of the graph's inputs
 }
 
 // OpenNetwork binds a graph to a model's parameters, which must not be modified afterward.
@@ -43,16 +44,32 @@ func OpenNetworkWithBase(content []byte, m *model.Model, parameters []float32, b
 	if err != nil {
 		return nil, fmt.Errorf("the network of the model: %w", err)
 	}
-	n := &Network{graph: graph, model: m}
+	n := &Network{graph: graph}
 	if len(graph.outputs) != 1 {
 		return nil, fmt.Errorf("the network of the model has %d outputs, want 1", len(graph.outputs))
 	}
 	for _, input := range graph.inputs {
-		if n.input(input.name, model.Arrays{Embedded: make([]model.Embedded, len(m.Embeddings()))}) == nil {
+		source, ok := sourceOf(input.name, m)
+		if !ok {
 			return nil, fmt.Errorf("the network of the model has an input %q, which neither the data nor the model has", input.name)
 		}
+		n.sources = append(n.sources, source)
 	}
+	n.learnSegments()
 	return n, nil
+}
+
+// learnSegments traces some records of zeros, which shows the concatenations that each layer reads (PL2). Its result does not matter.
+func (n *Network) learnSegments() {
+	var err error
+	defer recoverError(&err)
+	e := newExecution()
+	e.outputs, e.parts = make([]argument, 1), make([][]tensor.Tensor, 1)
+	for _, source := range n.sources {
+		shape := slices.Concat([]int{probeRecords}, source.shape)
+		e.inputs = append(e.inputs, argument{shape: shape, floats: make([]float32, size(shape))})
+	}
+	n.graph.graph.trace(e, true)
 }
 
 // bindParameters turns the graph inputs that name model tensors into initializers, whose external data file is the flat
@@ -79,37 +96,64 @@ func bindParameters(graph *onnxpb.GraphProto, tensors []model.Tensor) {
 	}
 }
 
-// input returns the tensor for the named graph input, or nil if the name is unknown.
-func (n *Network) input(name string, in model.Arrays) tensor.Tensor {
+// source is the part of model.Arrays that an input of the graph gets.
+type source struct {
+	embedding int // -1 for the features
+	isMask    bool
+	shape     []int // of one record
+}
+
+func sourceOf(name string, m *model.Model) (_ source, ok bool) {
 	if name == featuresInput {
-		return dense([]int{in.Rows, n.model.NumFeatures()}, in.Features)
+		return source{embedding: -1, shape: []int{m.NumFeatures()}}, true
 	}
-	for i, e := range n.model.Embeddings() {
+	for i, e := range m.Embeddings() {
 		switch name {
 		case e.Name:
-			return dense(e.Shape(in.Rows), in.Embedded[i].Values)
+			return source{embedding: i, shape: e.Shape(1)[1:]}, true
 		case e.Name + maskSuffix:
-			return dense([]int{in.Rows, e.Length}, in.Embedded[i].Mask)
+			return source{embedding: i, isMask: true, shape: []int{e.Length}}, true
 		}
+	}
+	return source{}, false
+}
+
+// TakesShared implements model.SharingNetwork.
+func (n *Network) TakesShared() {}
+
+// Outputs implements model.Network.
+func (n *Network) Outputs(in model.Arrays, out []float32) error {
+	if err := n.outputs(in, out); err != nil {
+		return fmt.Errorf("the network of the model: %w", err)
 	}
 	return nil
 }
 
-// Outputs implements model.Network.
-func (n *Network) Outputs(in model.Arrays, out []float32) error {
-	inputs := make([]tensor.Tensor, len(n.graph.inputs))
-	for i, input := range n.graph.inputs {
-		inputs[i] = n.input(input.name, in)
+func (n *Network) outputs(in model.Arrays, out []float32) (err error) {
+	defer recoverError(&err)
+	inputs, shapes := make([]argument, len(n.sources)), make([]int, 0, 3*len(n.sources))
+	for i, source := range n.sources {
+		first := len(shapes)
+		shapes = append(append(shapes, in.Rows), source.shape...)
+		inputs[i] = argument{shape: shapes[first:], floats: in.Features, isShared: in.SharesFeatures}
+		if source.embedding >= 0 {
+			e := in.Embedded[source.embedding]
+			inputs[i].floats, inputs[i].isShared = e.Values, e.IsShared
+			if source.isMask {
+				inputs[i].floats = e.Mask
+			}
+		}
 	}
-	results, err := n.graph.Run(inputs)
-	if err != nil {
-		return fmt.Errorf("the network of the model: %w", err)
+	records := in.Rows
+	if n.graph.Batch() > 0 {
+		records = 0
 	}
-	if results[0].Dtype() != tensor.Float32 || results[0].Size() != len(out) {
-		return fmt.Errorf("the network of the model gives values of the shape %v for %d records, want %d for each",
-			results[0].Shape(), in.Rows, len(out)/in.Rows)
+	results := []argument{{floats: out[:0:len(out)]}}
+	n.graph.graph.execute(inputs, results, records)
+	if results[0].tensor != nil || len(results[0].floats) != len(out) {
+		return fmt.Errorf("it gives values of the shape %v for %d records, want %d for each", results[0].shape, in.Rows, len(out)/in.Rows)
 	}
-	copy(out, values[float32](results[0]))
+	copy(out, results[0].floats) // They have moved if an abandoned block has overfilled out.
 	return nil
 }
 

@@ -19,6 +19,9 @@ type node struct {
 	types     []elementType   // input types; empty for Apply
 	packed    []bool          // inputs that the operator has prepacked
 	bodies    []*graph        // subgraphs; their captured values follow the inputs
+	layer     *layer          // see makeLayer
+	// isOnlyLowered is set by a lowering that has packed an input which the opFunc needs.
+	isOnlyLowered bool
 
 	builder *builder
 	graph   *graph // the containing graph
@@ -107,9 +110,9 @@ func (n *node) pack(i int) {
 }
 
 // optional returns input i, or nil if it is omitted.
-func optional(inputs []tensor.Tensor, i int) tensor.Tensor {
+func optional[T any](inputs []T, i int) (none T) {
 	if i >= len(inputs) {
-		return nil
+		return none
 	}
 	return inputs[i]
 }

@@ -1,8 +1,8 @@
 // Package onnx runs ONNX models that use the common operators of opsets 13 to 26 (see operatorNamed). It never guesses:
 // Open or Model.Check reports any operator or feature that is not implemented.
 //
-// Operators exchange gorgonia tensors but are implemented here, with matrix products from package kernel. Weights are
-// prepared once, when a model is opened. Start with Open, with OpenNetwork for graphs exported from a training program,
+// Weights are prepared once, when a model is opened. The first run with inputs of some shapes records a plan, which later runs
+// repeat; see DESIGN.md. Start with Open, with OpenNetwork for graphs exported from a training program,
 // or with Write to export a native model.
 //
 // Results are within 1e-5 of onnxruntime's; docs/reference/imported-models.md lists the exceptions. Unlike those of native
@@ -21,6 +21,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"gorgonia.org/tensor"
 
+	"github.com/weir-ml/weir/model/onnx/internal/plan"
 	"github.com/weir-ml/weir/model/onnxpb"
 )
 
@@ -89,6 +90,7 @@ func prepare(message *onnxpb.ModelProto, open func(name string) ([]byte, error))
 	b := &builder{
 		versions: versions, files: &tensorLoader{open: open}, batch: m.Batch(),
 		missing: make(map[string]bool), unsupported: make(map[string]bool), omitted: make(map[string]string),
+		uses: make(map[string]int), packed: make(map[packing]*plan.Weights), names: make(map[tensor.Tensor]int),
 	}
 	for _, input := range m.inputs {
 		if input.datatype == "" {
@@ -103,7 +105,6 @@ func prepare(message *onnxpb.ModelProto, open func(name string) ([]byte, error))
 	if err != nil {
 		return nil, cmp.Or(m.unsupported, err) // An unsupported feature is the likely root cause.
 	}
-	m.graph.shapeCache = m.graph.newShapeCache()
 	m.classes, m.bytes = b.classes, m.graph.finish()
 	for _, note := range message.GetMetadataProps() {
 		if note.GetKey() == classesKey && m.classes == nil {
@@ -124,12 +125,27 @@ func domainOf(name string) string {
 func (m *Model) Bytes() int64 { return m.bytes }
 
 // Run computes the model's outputs. Inputs and outputs are in graph order.
-func (m *Model) Run(inputs []tensor.Tensor) (outputs []tensor.Tensor, err error) {
+func (m *Model) Run(inputs []tensor.Tensor) ([]tensor.Tensor, error) { return m.run(inputs, 0) }
+
+// RunRecords is a faster Run for a model whose outputs for a record, along the first axis, do not depend on the other records.
+func (m *Model) RunRecords(inputs []tensor.Tensor) ([]tensor.Tensor, error) {
+	if len(inputs) == 0 || m.Batch() > 0 {
+		return m.Run(inputs)
+	}
+	for _, input := range inputs {
+		if input.Dims() == 0 || input.Shape()[0] != inputs[0].Shape()[0] {
+			return m.Run(inputs)
+		}
+	}
+	return m.run(inputs, inputs[0].Shape()[0])
+}
+
+func (m *Model) run(inputs []tensor.Tensor, records int) (outputs []tensor.Tensor, err error) {
 	defer recoverError(&err)
 	if len(inputs) != len(m.inputs) {
 		return nil, fmt.Errorf("the model has %d inputs, got %d", len(m.inputs), len(inputs))
 	}
-	return m.graph.run(inputs, nil), nil
+	return m.graph.runTensors(inputs, records), nil
 }
 
 // failure is the panic value of fail.
@@ -152,17 +168,20 @@ func recoverError(err *error) {
 	}
 }
 
-// Apply evaluates a single node with the same code that runs models, so a caller that builds a graph eagerly gets the
-// same results as from the exported file.
+// Apply evaluates a single node, as a model folds one whose inputs are constant. A caller that builds a graph eagerly gets the
+// results of the exported file, apart from the rounding of sums. Plugins train with it, so its bits must not change.
 func Apply(n *onnxpb.NodeProto, inputs ...tensor.Tensor) (outputs []tensor.Tensor, err error) {
 	defer recoverError(&err)
 	operator := operatorNamed(n.GetDomain(), n.GetOpType())
-	if operator == nil {
+	if !operator.exists() {
 		return nil, fmt.Errorf("unknown operator %s", n.GetOpType())
 	}
 	s := &step{NodeProto: n, version: exportOpset, files: new(tensorLoader), constants: make([]tensor.Tensor, len(inputs))}
-	defer s.annotatePanic()
-	return operator(&s.node)(inputs), nil
+	if operator.apply != nil {
+		operator.lower = nil
+	}
+	s.prepare(operator)
+	return s.evaluate(inputs), nil
 }
 
 // ForProbe returns a variant of a model that accepts synthetic inputs: its one-hot encoders ignore unknown categories

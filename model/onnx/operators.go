@@ -6,120 +6,143 @@ import (
 	"github.com/weir-ml/weir/internal/kernel"
 )
 
-// operatorNamed returns the constructor for an operator, or nil if it is not implemented and the model needs
-// onnxruntime. It uses switches rather than a map to avoid initialization cost at program startup.
-func operatorNamed(domain, name string) func(*node) opFunc {
+// operator has the constructors of an operator's two functions. apply computes tensors: constants, and whatever lower declines.
+// It is nil for an operator that takes only float32.
+type operator struct {
+	apply func(*node) opFunc
+	lower func(*node) lowering
+}
+
+// exists reports whether the operator is implemented. Otherwise the model needs onnxruntime.
+func (o operator) exists() bool { return o.apply != nil || o.lower != nil }
+
+// operatorNamed uses switches rather than a map to avoid initialization cost at program startup.
+func operatorNamed(domain, name string) operator {
 	switch domain {
 	case "":
 		return standardOperator(name)
 	case "ai.onnx.ml":
-		return classicOperator(name)
+		return operator{apply: classicOperator(name)}
 	}
-	return nil
+	return operator{}
 }
 
-func standardOperator(name string) func(*node) opFunc {
+func standardOperator(name string) operator {
 	switch name {
 	case "Identity":
-		return identity
+		return operator{identity, lowerIdentity}
 	case "Dropout":
-		return dropout
+		return operator{dropout, lowerIdentity}
 	case "Constant":
-		return constant
+		return operator{apply: constant}
 	case "ConstantOfShape":
-		return constantOfShape
-	case "Shape":
-		return shapeOf
-	case "Size":
-		return sizeOf
+		return operator{apply: constantOfShape}
+	case "Shape", "Size":
+		return operator{shapeOf, lowerShape}
 	case "Cast":
-		return castTo
+		return operator{castTo, lowerCast}
 	case "CastLike":
-		return castLike
-	case "Reshape":
-		return reshapeTo
-	case "Flatten":
-		return flatten
-	case "Squeeze":
-		return squeeze
-	case "Unsqueeze":
-		return unsqueeze
+		return operator{castLike, lowerCast}
+	case "Reshape", "Flatten", "Squeeze", "Unsqueeze":
+		return operator{reshaping, lowerReshape}
 	case "Transpose":
-		return transposeBy
+		return operator{transposeBy, lowerTranspose}
 	case "Expand":
-		return expand
+		return operator{expand, lowerExpand}
 	case "Tile":
-		return tile
+		return operator{tile, lowerTile}
 	case "Slice":
-		return slice
+		return operator{slice, lowerSlice}
 	case "Split":
-		return split
+		return operator{split, lowerSplit}
 	case "Concat":
-		return concat
+		return operator{concat, lowerConcat}
 	case "Gather":
-		return gather
+		return operator{gather, lowerGather}
 	case "Where":
-		return where
+		return operator{where, lowerWhere}
 	case "Pad":
-		return pad
+		return operator{pad, lowerPad}
 	case "Gemm":
-		return gemm
+		return operator{lower: lowerGemm}
 	case "MatMul":
-		return matMul
+		return operator{matMul, lowerMatMul}
 	case "Conv":
-		return convolution
-	case "MaxPool", "AveragePool", "GlobalAveragePool", "GlobalMaxPool":
-		return pool
+		return operator{lower: lowerConv}
+	case "MaxPool", "AveragePool":
+		return operator{lower: lowerPool}
+	case "GlobalAveragePool", "GlobalMaxPool":
+		return operator{lower: lowerGlobalPool}
 	case "Softmax", "LogSoftmax":
-		return softmax
+		return operator{lower: lowerSoftmax}
 	case "LayerNormalization":
-		return layerNormalization
+		return operator{lower: lowerLayerNormalization}
 	case "BatchNormalization":
-		return batchNormalization
+		return operator{lower: lowerBatchNormalization}
 	case "InstanceNormalization":
-		return instanceNormalization
+		return operator{lower: lowerInstanceNormalization}
 	case "ReduceMean", "ReduceSum", "ReduceMax", "ReduceMin", "ReduceProd", "ReduceL1", "ReduceL2", "ReduceSumSquare", "ReduceLogSumExp":
-		return reduce
+		return operator{reduce, lowerReduce}
 	case "ArgMax", "ArgMin":
-		return argMinMax
-	case "Add", "Sub", "Mul", "Div", "Max", "Min", "Sum", "Mean", "Mod", "PRelu":
-		return arithmetic
+		return operator{apply: argMinMax}
+	case "Add", "Sum", "Mean":
+		return operator{arithmetic, lowerArithmetic(kernel.Plus)}
+	case "Sub":
+		return operator{arithmetic, lowerArithmetic(kernel.Minus)}
+	case "Mul":
+		return operator{arithmetic, lowerArithmetic(kernel.Times)}
+	case "Div":
+		return operator{arithmetic, lowerArithmetic(kernel.Over)}
+	case "Max":
+		return operator{arithmetic, lowerArithmetic(kernel.Larger)}
+	case "Min":
+		return operator{arithmetic, lowerArithmetic(kernel.Smaller)}
+	case "Mod":
+		return operator{apply: arithmetic}
+	case "PRelu":
+		return operator{arithmetic, lowerArithmetic(kernel.Leak)}
 	case "Pow":
-		return powerOf
+		return operator{powerOf, lowerPow}
 	case "Equal", "Less", "LessOrEqual", "Greater", "GreaterOrEqual", "And", "Or", "Xor":
-		return compare
+		return operator{compare, lowerLogic}
 	case "Not":
-		return not
+		return operator{not, lowerLogic}
 	case "IsNaN":
-		return isNaN
+		return operator{isNaN, lowerLogic}
 	case "Clip":
-		return clip
+		return operator{clip, lowerClip}
 	case "Gelu":
-		return gelu
+		return operator{lower: lowerGelu}
 	case "LSTM", "GRU", "RNN":
-		return recurrent
+		return operator{apply: recurrent}
 	case "If":
-		return ifThenElse
+		return operator{ifThenElse, lowerIf}
 	case "Loop":
-		return loop
+		return operator{apply: loop}
 	case "Range":
-		return rangeOf
+		return operator{apply: rangeOf}
 	case "Trilu":
-		return triangle
+		return operator{apply: triangle}
 	case "CumSum":
-		return cumSum
+		return operator{apply: cumSum}
 	case "GatherElements":
-		return gatherElements
+		return operator{apply: gatherElements}
 	case "TopK":
-		return topK
+		return operator{apply: topK}
 	case "Einsum":
-		return einsum
+		return operator{einsum, lowerEinsum}
 	}
-	return unaryOperator(name)
+	if unaryFunctionOf(name) != nil {
+		return operator{applyUnary, lowerUnary}
+	}
+	return operator{}
 }
 
-// unaryOperator returns the constructor for an elementwise function of one input, or nil.
-func unaryOperator(name string) func(*node) opFunc {
+// The defaults of some attributes.
+const leakyReluAlpha, hardSigmoidAlpha, hardSigmoidBeta = 0.01, 0.2, 0.5
+
+// unaryFunctionOf returns the constructor for an elementwise function of one input, or nil.
+func unaryFunctionOf(name string) func(*node) unaryFunction {
 	switch name {
 	case "Relu":
 		return unary(kernel.Relu, func(x float64) float64 { return max(x, 0) }, func(x int64) int64 { return max(x, 0) })
@@ -132,9 +155,9 @@ func unaryOperator(name string) func(*node) opFunc {
 	case "Log":
 		return unary(kernel.Log, math.Log, nil)
 	case "Erf":
-		return unary(erf, math.Erf, nil)
+		return unary(kernel.Erf, math.Erf, nil)
 	case "Sqrt":
-		return unary(nil, math.Sqrt, nil)
+		return unary(kernel.Sqrt, math.Sqrt, nil)
 	case "Reciprocal":
 		return unary(nil, func(x float64) float64 { return 1 / x }, nil)
 	case "Neg":
@@ -170,9 +193,9 @@ func unaryOperator(name string) func(*node) opFunc {
 	case "HardSwish":
 		return unary(nil, func(x float64) float64 { return x * min(max(x/6+0.5, 0), 1) }, nil)
 	case "HardSigmoid":
-		return activation(0.2, 0.5, func(x, a, b float64) float64 { return min(max(float64(a*x)+b, 0), 1) })
+		return activation(hardSigmoidAlpha, hardSigmoidBeta, func(x, a, b float64) float64 { return min(max(float64(a*x)+b, 0), 1) })
 	case "LeakyRelu":
-		return activation(0.01, 0, func(x, a, _ float64) float64 { return max(x, 0) + float64(a*min(x, 0)) })
+		return activation(leakyReluAlpha, 0, func(x, a, _ float64) float64 { return max(x, 0) + float64(a*min(x, 0)) })
 	case "Elu":
 		return activation(1, 0, func(x, a, _ float64) float64 { return max(x, 0) + float64(a*math.Expm1(min(x, 0))) })
 	case "Selu":

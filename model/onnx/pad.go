@@ -10,21 +10,8 @@ import (
 func pad(n *node) opFunc {
 	mode := n.str("mode", "constant")
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
-		pads := n.axes("pads", in, 1)
 		inShape := []int(in[0].Shape())
-		axes := n.axes("", in, 3)
-		shape := slices.Clone(inShape)
-		padBegin := make([]int, len(inShape))
-		padEnd := make([]int, len(inShape))
-		for i := range len(pads) / 2 {
-			dim := i
-			if len(axes) > 0 {
-				dim = axis(axes[i], len(inShape))
-			}
-			padBegin[dim], padEnd[dim] = pads[i], pads[i+len(pads)/2]
-			shape[dim] += padBegin[dim] + padEnd[dim]
-		}
-		_ = checkedSize(shape) // Fails if the result is too large.
+		padBegin, padEnd, shape := n.padding(inShape, in)
 		// Compute the source index of each output element, one dimension at a time. -1 selects the fill value.
 		positions := []int{0}
 		for d := range shape {
@@ -53,6 +40,22 @@ func pad(n *node) opFunc {
 			},
 			func(x []int64) tensor.Tensor { return dense(shape, gatherOrFill(x, positions, fill, 0)) }, nil, nil)
 	})
+}
+
+// padding returns the pads of each dimension of a first input of the given shape, and the shape of the result.
+func (n *node) padding(inShape []int, in []tensor.Tensor) (before, after, shape []int) {
+	pads, axes := n.axes("pads", in, 1), n.axes("", in, 3)
+	before, after, shape = make([]int, len(inShape)), make([]int, len(inShape)), slices.Clone(inShape)
+	for i := range len(pads) / 2 {
+		dim := i
+		if len(axes) > 0 {
+			dim = axis(axes[i], len(inShape))
+		}
+		before[dim], after[dim] = pads[i], pads[i+len(pads)/2]
+		shape[dim] += before[dim] + after[dim]
+	}
+	checkedSize(shape)
+	return before, after, shape
 }
 
 // padSource maps a possibly out-of-range coordinate to its source coordinate, or to -1 for the fill value.

@@ -47,15 +47,28 @@ func constant(n *node) opFunc {
 func intTensor(list []int) tensor.Tensor { return dense([]int{len(list)}, convert[int64](list)) }
 
 func transposeBy(n *node) opFunc {
-	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
-		order := n.ints("perm")
-		if len(order) == 0 {
-			for i := in[0].Dims() - 1; i >= 0; i-- {
-				order = append(order, i)
-			}
-		}
-		return transpose(in[0], order)
-	})
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor { return transpose(in[0], n.permutation(in[0].Dims())) })
+}
+
+// permutation returns the order of the dimensions after Transpose.
+func (n *node) permutation(rank int) []int {
+	order := n.ints("perm")
+	if len(order) == 0 {
+		order = identityOrder(rank)
+		slices.Reverse(order)
+	}
+	if !slices.Equal(slices.Sorted(slices.Values(order)), identityOrder(rank)) {
+		fail("%v is not a permutation of %d dimensions", order, rank)
+	}
+	return order
+}
+
+func identityOrder(rank int) []int {
+	order := make([]int, rank)
+	for i := range order {
+		order[i] = i
+	}
+	return order
 }
 
 func expand(*node) opFunc {
@@ -64,80 +77,93 @@ func expand(*node) opFunc {
 	})
 }
 
+// tiledShapes describes Tile: it inserts a dimension before each one, broadcasts them, and merges the pairs.
+func tiledShapes(shape []int, repeats tensor.Tensor) (single, repeated, result []int) {
+	counts := convert[int](values[int64](repeats))
+	for i, d := range shape {
+		single, repeated, result = append(single, 1, d), append(repeated, counts[i], d), append(result, counts[i]*d)
+	}
+	checkedSize(repeated)
+	return single, repeated, result
+}
+
 func tile(*node) opFunc {
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
-		// Insert a dimension of stride 0 before each one, then merge the pairs.
-		repeats := convert[int](values[int64](in[1]))
-		var tiledShape, outShape []int
-		v := view{}
-		for i, stride := range strides(in[0].Shape()) {
-			tiledShape = append(tiledShape, repeats[i], in[0].Shape()[i])
-			v.strides = append(v.strides, 0, stride)
-			outShape = append(outShape, repeats[i]*in[0].Shape()[i])
-		}
-		v.shape = tiledShape
-		return reshape(v.materialize(in[0]), outShape)
+		single, repeated, result := tiledShapes(in[0].Shape(), in[1])
+		return reshape(broadcastTo(reshape(in[0], single), repeated), result)
 	})
 }
 
+// sliceRange selects count elements of a dimension.
+type sliceRange struct{ dim, first, count, step int }
+
+// sliced returns the elements of t in some ranges.
+func sliced(t tensor.Tensor, ranges ...sliceRange) tensor.Tensor {
+	v := view{shape: slices.Clone([]int(t.Shape())), strides: strides(t.Shape())}
+	for _, r := range ranges {
+		v.offset += r.first * v.strides[r.dim]
+		v.shape[r.dim], v.strides[r.dim] = r.count, r.step*v.strides[r.dim]
+	}
+	return v.materialize(t)
+}
+
 func slice(n *node) opFunc {
-	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
-		starts, ends, axes, steps := n.axes("starts", in, 1), n.axes("ends", in, 2), n.axes("axes", in, 3), n.axes("", in, 4)
-		shape := in[0].Shape()
-		v := view{shape: slices.Clone([]int(shape)), strides: strides(shape)}
-		for i := range starts {
-			dim, step := i, 1
-			if len(axes) > 0 {
-				dim = axis(axes[i], len(shape))
-			}
-			if len(steps) > 0 {
-				step = steps[i]
-			}
-			d := shape[dim]
-			step = min(max(step, -d-1), d+1) // Larger steps select the same elements and could overflow.
-			from, to := starts[i], ends[i]
-			if from < 0 {
-				from += d
-			}
-			if to < 0 && to > -1<<40 {
-				to += d
-			}
-			if step > 0 {
-				from, to = min(max(from, 0), d), min(max(to, 0), d)
-				v.shape[dim] = max(0, (to-from+step-1)/step)
-			} else {
-				from, to = min(max(from, 0), d-1), min(max(to, -1), d-1)
-				v.shape[dim] = max(0, (from-to-step-1)/-step)
-			}
-			v.offset += from * v.strides[dim]
-			v.strides[dim] *= step
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor { return sliced(in[0], n.sliceRanges(in[0].Shape(), in)...) })
+}
+
+// sliceRanges returns what Slice selects from a first input of the given shape.
+func (n *node) sliceRanges(shape []int, in []tensor.Tensor) (ranges []sliceRange) {
+	starts, ends, axes, steps := n.axes("starts", in, 1), n.axes("ends", in, 2), n.axes("axes", in, 3), n.axes("", in, 4)
+	for i := range starts {
+		r := sliceRange{dim: i, first: starts[i], step: 1}
+		if len(axes) > 0 {
+			r.dim = axis(axes[i], len(shape))
 		}
-		return v.materialize(in[0])
-	})
+		d, end := shape[r.dim], ends[i]
+		if len(steps) > 0 {
+			r.step = min(max(steps[i], -d-1), d+1) // Larger steps select the same elements and could overflow.
+		}
+		if r.first < 0 {
+			r.first += d
+		}
+		if end < 0 && end > -1<<40 {
+			end += d
+		}
+		if r.step > 0 {
+			r.first, end = min(max(r.first, 0), d), min(max(end, 0), d)
+			r.count = max(0, (end-r.first+r.step-1)/r.step)
+		} else {
+			r.first, end = min(max(r.first, 0), d-1), min(max(end, -1), d-1)
+			r.count = max(0, (r.first-end-r.step-1)/-r.step)
+		}
+		ranges = append(ranges, r)
+	}
+	return ranges
 }
 
 func split(n *node) opFunc {
 	return func(in []tensor.Tensor) []tensor.Tensor {
-		shape := in[0].Shape()
-		dim := axis(n.int("axis", 0), len(shape))
-		parts := n.axes("split", in, 1)
-		if len(parts) == 0 {
-			count := len(n.GetOutput())
-			partSize := (shape[dim] + count - 1) / count
-			for i := range count {
-				parts = append(parts, min(partSize, max(shape[dim]-i*partSize, 0)))
-			}
-		}
-		var results []tensor.Tensor
-		offset := 0
-		for _, width := range parts {
-			v := view{shape: slices.Clone([]int(shape)), strides: strides(shape)}
-			v.shape[dim], v.offset = width, offset*v.strides[dim]
-			results = append(results, v.materialize(in[0]))
-			offset += width
-		}
-		return results
+		return mapSlice(n.splitRanges(in[0].Shape(), in), func(r sliceRange) tensor.Tensor { return sliced(in[0], r) })
 	}
+}
+
+// splitRanges returns the range of each output of Split, for a first input of the given shape.
+func (n *node) splitRanges(shape []int, in []tensor.Tensor) (ranges []sliceRange) {
+	dim := axis(n.int("axis", 0), len(shape))
+	parts := n.axes("split", in, 1)
+	if len(parts) == 0 {
+		count := len(n.GetOutput())
+		partSize := (shape[dim] + count - 1) / count
+		for i := range count {
+			parts = append(parts, min(partSize, max(shape[dim]-i*partSize, 0)))
+		}
+	}
+	first := 0
+	for _, count := range parts {
+		ranges = append(ranges, sliceRange{dim, first, count, 1})
+		first += count
+	}
+	return ranges
 }
 
 func concat(n *node) opFunc {
@@ -172,18 +198,20 @@ func gather(n *node) opFunc {
 	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
 		shape := in[0].Shape()
 		dim := axis(n.int("axis", 0), len(shape))
-		indices := slices.Clone(values[int64](in[1]))
-		for i, x := range indices {
-			if x < 0 {
-				indices[i] += int64(shape[dim])
-			}
-			if indices[i] < 0 || indices[i] >= int64(shape[dim]) {
-				fail("%w: %d is outside the range 0 to %d", ErrValue, x, shape[dim]-1)
-			}
-		}
+		indices := mapSlice(checkIndices(values[int64](in[1]), shape[dim]), func(i int64) int64 { return (i + int64(shape[dim])) % int64(shape[dim]) })
 		result := slices.Concat([]int(shape[:dim]), []int(in[1].Shape()), []int(shape[dim+1:]))
 		return moverOf(in[0]).take(in[0], result, dim, indices)
 	})
+}
+
+// checkIndices returns indices if they are valid for a dimension of size n. A negative one counts from its end.
+func checkIndices(indices []int64, n int) []int64 {
+	for _, i := range indices {
+		if i < -int64(n) || i >= int64(n) {
+			fail("%w: %d is outside the range 0 to %d", ErrValue, i, n-1)
+		}
+	}
+	return indices
 }
 
 func (typedMover[T]) take(t tensor.Tensor, result []int, dim int, indices []int64) tensor.Tensor {

@@ -9,21 +9,22 @@ import (
 // Operators that query or change shapes.
 
 func shapeOf(n *node) opFunc {
-	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
-		shape := in[0].Shape()
-		clip := func(dim int) int {
-			if dim < 0 {
-				dim += len(shape)
-			}
-			return min(max(dim, 0), len(shape))
-		}
-		from, to := clip(n.int("start", 0)), clip(n.int("end", len(shape)))
-		return intTensor(shape[from:max(from, to)])
-	})
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor { return n.describeShape(in[0].Shape()) })
 }
 
-func sizeOf(*node) opFunc {
-	return singleOutput(func(in []tensor.Tensor) tensor.Tensor { return dense(nil, []int64{int64(in[0].Size())}) })
+// describeShape returns the output of Shape or Size.
+func (n *node) describeShape(shape []int) tensor.Tensor {
+	if n.GetOpType() == "Size" {
+		return dense(nil, []int64{int64(size(shape))})
+	}
+	clip := func(dim int) int {
+		if dim < 0 {
+			dim += len(shape)
+		}
+		return min(max(dim, 0), len(shape))
+	}
+	from, to := clip(n.int("start", 0)), clip(n.int("end", len(shape)))
+	return intTensor(shape[from:max(from, to)])
 }
 
 func constantOfShape(n *node) opFunc {
@@ -37,34 +38,58 @@ func constantOfShape(n *node) opFunc {
 	})
 }
 
-func reshapeTo(n *node) opFunc {
-	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
-		shape, inShape := slices.Clone(n.axes("shape", in, 1)), in[0].Shape()
-		knownSize, inferredDim := 1, -1
-		for i, d := range shape {
-			switch {
-			case d == -1:
-				inferredDim = i
-				continue
-			case d == 0 && n.int("allowzero", 0) == 0:
-				if i >= len(inShape) {
-					fail("shape %v copies a dimension that %v does not have", shape, inShape)
-				}
-				shape[i] = inShape[i]
+// reshaping implements the operators of newShape.
+func reshaping(n *node) opFunc {
+	return singleOutput(func(in []tensor.Tensor) tensor.Tensor { return reshape(in[0], n.newShape(in[0].Shape(), in)) })
+}
+
+// newShape returns the shape that Flatten, Squeeze, Unsqueeze or Reshape gives to a first input of the given shape.
+func (n *node) newShape(shape []int, in []tensor.Tensor) []int {
+	switch n.GetOpType() {
+	case "Flatten":
+		dim := n.int("axis", 1)
+		if dim < 0 {
+			dim += len(shape)
+		}
+		return []int{size(shape[:dim]), size(shape[dim:])}
+	case "Squeeze":
+		return squeezed(shape, n.axes("axes", in, 1))
+	case "Unsqueeze":
+		return unsqueezed(shape, n.axes("axes", in, 1))
+	}
+	return n.reshaped(shape, slices.Clone(n.axes("shape", in, 1)))
+}
+
+// reshaped completes the target shape of Reshape.
+func (n *node) reshaped(inShape, shape []int) []int {
+	knownSize, inferredDim := 1, -1
+	for i, d := range shape {
+		switch {
+		case d == -1:
+			inferredDim = i
+			continue
+		case d == 0 && n.int("allowzero", 0) == 0:
+			if i >= len(inShape) {
+				fail("shape %v copies a dimension that %v does not have", shape, inShape)
 			}
-			knownSize *= shape[i]
+			shape[i] = inShape[i]
 		}
-		if inferredDim >= 0 {
-			if knownSize == 0 || in[0].Size()%knownSize != 0 {
-				fail("cannot reshape %d values to %v", in[0].Size(), shape)
-			}
-			shape[inferredDim] = in[0].Size() / knownSize
+		knownSize *= shape[i]
+	}
+	count := size(inShape)
+	if inferredDim >= 0 {
+		if knownSize == 0 || count%knownSize != 0 {
+			fail("cannot reshape %d values to %v", count, shape)
 		}
-		if n.batch > 0 {
-			scaleBatch(shape, inShape)
-		}
-		return reshape(in[0], shape)
-	})
+		shape[inferredDim] = count / knownSize
+	}
+	if n.batch > 0 {
+		scaleBatch(shape, inShape)
+	}
+	if size(shape) != count || slices.ContainsFunc(shape, func(d int) bool { return d < 0 }) {
+		fail("cannot reshape %d values to %v", count, shape)
+	}
+	return shape
 }
 
 // scaleBatch adapts a target shape that has the batch size of the export example baked in, by scaling the first
@@ -81,52 +106,29 @@ func scaleBatch(shape, inShape []int) {
 	}
 }
 
-func flatten(n *node) opFunc {
-	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
-		shape := in[0].Shape()
-		dim := n.int("axis", 1)
-		if dim < 0 {
-			dim += len(shape)
+func squeezed(inShape, axes []int) (shape []int) {
+	axes = mapSlice(axes, func(a int) int { return axis(a, len(inShape)) })
+	for i, d := range inShape {
+		isNamed := slices.Contains(axes, i)
+		if isNamed && d != 1 {
+			fail("dimension %d of %v is not 1", i, inShape)
 		}
-		return reshape(in[0], []int{size(shape[:dim]), size(shape[dim:])})
-	})
-}
-
-func squeeze(n *node) opFunc {
-	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
-		axes, inShape := n.axes("axes", in, 1), in[0].Shape()
-		for i := range axes {
-			axes[i] = axis(axes[i], len(inShape))
-		}
-		var shape []int
-		for i, d := range inShape {
-			if len(axes) == 0 && d == 1 {
-				continue
-			}
-			if slices.Contains(axes, i) {
-				if d != 1 {
-					fail("dimension %d of %v is not 1", i, inShape)
-				}
-				continue
-			}
+		if !isNamed && (len(axes) > 0 || d != 1) {
 			shape = append(shape, d)
 		}
-		return reshape(in[0], shape)
-	})
+	}
+	return shape
 }
 
-func unsqueeze(n *node) opFunc {
-	return singleOutput(func(in []tensor.Tensor) tensor.Tensor {
-		axes := n.axes("axes", in, 1)
-		shape, rest := make([]int, in[0].Dims()+len(axes)), []int(in[0].Shape())
-		for i := range axes {
-			shape[axis(axes[i], len(shape))] = 1
+func unsqueezed(inShape, axes []int) []int {
+	shape := make([]int, len(inShape)+len(axes))
+	for _, a := range axes {
+		shape[axis(a, len(shape))] = 1
+	}
+	for i := range shape {
+		if shape[i] == 0 {
+			shape[i], inShape = inShape[0], inShape[1:]
 		}
-		for i := range shape {
-			if shape[i] == 0 {
-				shape[i], rest = rest[0], rest[1:]
-			}
-		}
-		return reshape(in[0], shape)
-	})
+	}
+	return shape
 }

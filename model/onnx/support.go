@@ -59,7 +59,7 @@ func inputTypes(op string) typeSet {
 	case "IsNaN", "ReduceMean", "ReduceL2", "ReduceLogSumExp", "Normalizer":
 		return floatTypes
 	}
-	if unaryOperator(op) != nil {
+	if unaryFunctionOf(op) != nil {
 		return floatTypes
 	}
 	return onlyFloat

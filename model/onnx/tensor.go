@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"gorgonia.org/tensor"
+
+	"github.com/weir-ml/weir/model/onnx/internal/plan"
 )
 
 // element is the set of run-time element types.
@@ -213,9 +215,6 @@ func pick[T any](v view, from []T) []T {
 
 // transpose permutes the dimensions of t.
 func transpose(t tensor.Tensor, order []int) tensor.Tensor {
-	if len(order) != t.Dims() {
-		fail("%v is not a permutation of %d dimensions", order, t.Dims())
-	}
 	all := strides(t.Shape())
 	v := view{shape: make([]int, len(order)), strides: make([]int, len(order))}
 	for i, d := range order {
@@ -241,18 +240,9 @@ func broadcastTo(t tensor.Tensor, shape []int) tensor.Tensor {
 
 // broadcastShape returns the shape to which a and b both broadcast.
 func broadcastShape(a, b []int) []int {
-	if len(a) < len(b) {
-		a, b = b, a
-	}
-	shape := slices.Clone(a)
-	for i, n := range b {
-		at := len(a) - len(b) + i
-		switch {
-		case shape[at] == 1:
-			shape[at] = n
-		case n != 1 && n != shape[at]:
-			fail("incompatible shapes %v and %v", a, b)
-		}
+	shape, ok := plan.BroadcastShape(a, b)
+	if !ok {
+		fail("incompatible shapes %v and %v", a, b)
 	}
 	return shape
 }

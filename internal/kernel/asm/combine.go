@@ -66,6 +66,12 @@ var operations = []struct {
 		emitEach(VCMPPS, equal, constant(0), b, dst)
 		emitEach(blend, dst, constantBits(signBit), a, dst)
 	}},
+	{"leak", func(dst group, a, b any) {
+		isNegative := dst.newLike()
+		emitEach(VCMPPS, lessThan, constant(0), a, isNegative)
+		emitEach(VMULPS, b, a, dst)
+		emitEach(blend, isNegative, dst, a, dst)
+	}},
 }
 
 func arithmetic(instruction func(...Op)) func(dst group, a, b any) {
