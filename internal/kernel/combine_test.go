@@ -90,3 +90,34 @@ func TestErfIsAccurate(t *testing.T) {
 		}
 	}
 }
+
+func TestStripProductEqualsProduct(t *testing.T) {
+	rng, taken := rand.New(rand.NewPCG(5, 6)), 0
+	for range 100 {
+		m, n, k := 1+rng.IntN(140), StripWidth*(1+rng.IntN(2)), 50+rng.IntN(150)
+		a, b := fill(rng, m*k, normalFloat), fill(rng, k*n, normalFloat)
+		Relu(a, a)
+		if rng.IntN(4) == 0 { // All products underflow.
+			Scale(1e-30, a)
+			Scale(1e-30, b)
+		}
+		var strips []float32
+		for i := range n / StripWidth * k {
+			strips = append(strips, b[i%k*n+i/k*StripWidth:][:StripWidth]...)
+		}
+		got, want := make([]float32, m*n), make([]float32, m*n)
+		if !StripProduct(m, n, k, Rows{a, k}, strips, Rows{got, n}) {
+			continue
+		}
+		taken++
+		for j := 0; j < n; j += PanelWidth {
+			PanelProduct(Replace, m, PanelWidth, k, Rows{a, k}, Rows{b[j:], n}, Rows{want[j:], n})
+		}
+		if i := firstDifference(got, want); i >= 0 {
+			t.Fatalf("%d×%d×%d: element %d is %x, want %x", m, n, k, i, got[i], want[i])
+		}
+	}
+	if (taken > 50) != (ISA() == "avx512") {
+		t.Errorf("%s took the shortcut %d times", ISA(), taken)
+	}
+}

@@ -56,3 +56,5 @@ func erf(dst, src []float32)  { erfPortable(dst, src) }
 func panelProduct(mode Accumulation, m, n, k int, a, b, c Rows) {
 	panelProductByGemm(mode, m, n, k, a, b, c)
 }
+
+func stripProduct(_, _, _ int, _ Rows, _ []float32, _ Rows) bool { return false }

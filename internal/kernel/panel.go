@@ -26,6 +26,16 @@ func PanelProduct(mode Accumulation, m, n, k int, a, b, c Rows) {
 	}
 }
 
+// StripWidth is the number of columns of a strip; see StripProduct.
+const StripWidth = 128
+
+// StripProduct is a shortcut for [Product] that skips the zeros of A, such as those that ReLU leaves. B must be finite, and consists of
+// row-major strips, one after the other. It does nothing and reports false if A has too few zeros, or if the CPU lacks the shortcut.
+func StripProduct(m, n, k int, a Rows, b []float32, c Rows) (ok bool) {
+	checkLengths("StripProduct", len(b), n/StripWidth*StripWidth*k, n*k)
+	return checkRows(m, n, c) && checkRows(m, k, a) && stripProduct(m, n, k, a, b, c)
+}
+
 // panelProductByGemm is PanelProduct for an instruction set whose microkernel lacks AddLast.
 func panelProductByGemm(mode Accumulation, m, n, k int, a, b, c Rows) {
 	if mode != AddLast {

@@ -11,7 +11,7 @@ import (
 const (
 	// A panel of B has sparseDepth × sparseColumns elements and stays in the L1 cache. ./asm has the same two values.
 	sparseDepth   = 64
-	sparseColumns = 128
+	sparseColumns = StripWidth
 	sparseRows    = 128 // rows of A per block
 
 	// Skipping pays only with enough rows to amortize packing B, and up to this percentage of nonzero elements in A.
@@ -42,7 +42,12 @@ var sparseBuffers = sync.Pool{New: func() any { return new(sparseBuffer) }}
 
 // prefersSparse reports whether multiplySparse is supported and likely to be faster than multiply.
 func prefersSparse(m, n, k int, a strided) bool {
-	if !useAVX512() || m < minSparseRows || n < sparseColumns || k < sparseDepth || k > maxSparseK {
+	return m >= minSparseRows && n >= sparseColumns && isSparse(m, k, a)
+}
+
+// isSparse reports whether the zeros of A can be skipped, and whether a sample has enough of them.
+func isSparse(m, k int, a strided) bool {
+	if !useAVX512() || k < sparseDepth || k > maxSparseK {
 		return false
 	}
 	// The sample is a run of contiguous elements from each of a few evenly spaced places.
@@ -73,7 +78,7 @@ func multiplySparse(m, n, k int, a, b strided, c []float32, ldc int) {
 		s.packBlock(block, rows, k)
 		for j := 0; j < full; j += sparseColumns {
 			strip, next, tile := b.from(0, j), b.from(0, (j+sparseColumns)%full), c[i*ldc+j:]
-			if !s.multiplyTile(rows, k, strip, next, tile, ldc) {
+			if !s.multiplyTile(rows, k, strip, next, false, tile, ldc) {
 				multiply(true, rows, sparseColumns, k, block, strip, tile, ldc)
 			}
 		}
@@ -81,6 +86,27 @@ func multiplySparse(m, n, k int, a, b strided, c []float32, ldc int) {
 	if full < n {
 		multiply(true, m, n-full, k, a, b.from(0, full), c[full:], ldc)
 	}
+}
+
+func stripProduct(m, n, k int, a Rows, b []float32, c Rows) bool {
+	left := strided{a.Data, a.Stride, 1}
+	if !isSparse(m, k, left) {
+		return false
+	}
+	s := sparseBuffers.Get().(*sparseBuffer)
+	defer sparseBuffers.Put(s)
+	s.locateRuns(strided{b, sparseColumns, 1})
+	for i := 0; i < m; i += sparseRows {
+		rows, block := min(sparseRows, m-i), left.from(i, 0)
+		s.packBlock(block, rows, k)
+		for j := 0; j < n; j += sparseColumns {
+			strip, next := strided{b[j*k:], sparseColumns, 1}, strided{b[(j+sparseColumns)%n*k:], sparseColumns, 1}
+			if tile := c.Data[i*c.Stride+j:]; !s.multiplyTile(rows, k, strip, next, true, tile, c.Stride) {
+				multiply(true, rows, sparseColumns, k, block, strip, tile, c.Stride)
+			}
+		}
+	}
+	return true
 }
 
 // locateRuns sets s.runs for the layout of b.
@@ -108,20 +134,25 @@ func (s *sparseBuffer) packBlock(block strided, rows, k int) {
 }
 
 // multiplyTile sets a tile of C to the product of the packed block and a strip of B, and prefetches the start of the
-// next strip. It reports whether the result is exact; otherwise the tile is unspecified.
-func (s *sparseBuffer) multiplyTile(rows, k int, strip, nextStrip strided, tile []float32, ldc int) (isExact bool) {
+// next strip. It reports whether the result is exact; otherwise the tile is unspecified. isPacked is set if the strip is
+// consecutive and finite.
+func (s *sparseBuffer) multiplyTile(rows, k int, strip, nextStrip strided, isPacked bool, tile []float32, ldc int) (isExact bool) {
 	src, srcRow := &s.zeros[0], 0
 	for p := 0; p < k; p += sparseDepth {
 		slab, depth := s.slabs[p/sparseDepth], min(sparseDepth, k-p)
-		strip.from(p, 0).copyTo(s.panel[:], sparseColumns, depth, sparseColumns)
-		if !finitePanelAVX512(&s.panel[0], depth) {
-			return false
+		panel := strip.from(p, 0).data
+		if !isPacked {
+			panel = s.panel[:]
+			strip.from(p, 0).copyTo(panel, sparseColumns, depth, sparseColumns)
+			if !finitePanelAVX512(&panel[0], depth) {
+				return false
+			}
 		}
 		dst, dstRow, next := &tile[0], ldc, nextStrip
 		if p+depth < k {
 			dst, dstRow, next = &s.sums[0], sparseColumns, strip.from(p+depth, 0)
 		}
-		isExact = !sparsePanelAVX512(slab.masks[:rows], &slab.values[0], &s.panel[0], src, srcRow, dst, dstRow, &next.data[0], &s.runs[0])
+		isExact = !sparsePanelAVX512(slab.masks[:rows], &slab.values[0], &panel[0], src, srcRow, dst, dstRow, &next.data[0], &s.runs[0])
 		src, srcRow = dst, dstRow
 	}
 	return isExact

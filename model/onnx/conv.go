@@ -139,7 +139,8 @@ func lowerConv(n *node) lowering {
 		weights = n.packWeights(w.Dims(), "filters", groups, func(shape []int, w []float32) *plan.Weights {
 			checkGroups(shape)
 			channels, area := shape[1], size(shape[2:])
-			return plan.Pack(area*channels, shape[0], groups, func(row, unit int) float32 { return w[(unit*channels+row%channels)*area+row/channels] })
+			at := func(row, unit int) float32 { return w[(unit*channels+row%channels)*area+row/channels] }
+			return plan.Pack(plan.Matrix{Rows: area * channels, Cols: shape[0], Groups: groups, At: at})
 		})
 		packedShape = w.Shape()
 		n.makeLayer(weights)

@@ -187,7 +187,10 @@ func (g *generated) step(x term) term {
 		parts := []term{x, g.other(x.shape), g.other(resized(1 + g.IntN(20)))}[:2+g.IntN(2)]
 		g.Shuffle(len(parts), func(i, j int) { parts[i], parts[j] = parts[j], parts[i] })
 		return g.concat(dim, parts...)
-	case 8, 9, 10:
+	case 10:
+		hidden := g.linear(x, 64+g.IntN(10))
+		return g.linear(term{g.node("Relu", nil, hidden.name), hidden.shape}, 120+g.IntN(20))
+	case 8, 9:
 		return g.linear(x, 1+g.IntN(40))
 	case 11:
 		order := g.Perm(x.rank())

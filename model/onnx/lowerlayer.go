@@ -58,13 +58,14 @@ func (n *node) packWeights(rank int, layout string, groups int, pack func(shape 
 
 // packMatrix is packWeights for the right factor of a product.
 func (n *node) packMatrix(isTransposed bool) *plan.Weights {
-	if isTransposed {
-		return n.packWeights(2, "transposed", 1, func(shape []int, w []float32) *plan.Weights {
-			return plan.Pack(shape[1], shape[0], 1, func(row, col int) float32 { return w[col*shape[1]+row] })
-		})
-	}
-	return n.packWeights(2, "plain", 1, func(shape []int, w []float32) *plan.Weights {
-		return plan.Pack(shape[0], shape[1], 1, func(row, col int) float32 { return w[row*shape[1]+col] })
+	layout := map[bool]string{false: "plain", true: "transposed"}[isTransposed]
+	return n.packWeights(2, layout, 1, func(shape []int, w []float32) *plan.Weights {
+		m := plan.Matrix{Rows: shape[0], Cols: shape[1], Groups: 1, At: func(row, col int) float32 { return w[row*shape[1]+col] }}
+		if isTransposed {
+			m.Rows, m.Cols, m.At = shape[1], shape[0], func(row, col int) float32 { return w[col*shape[1]+row] }
+		}
+		m.ExpectsZeros = n.producer().GetOpType() == "Relu"
+		return plan.Pack(m)
 	})
 }
 
@@ -80,18 +81,27 @@ func (n *node) makeLayer(weights *plan.Weights) {
 	}
 }
 
+// producer returns the node that computes input 0, apart from those that pass it on. It is empty if there is none in this graph.
+func (n *node) producer() *node {
+	input := n.GetInput()[0]
+	for _, s := range slices.Backward(n.graph.steps) {
+		if !slices.Contains(s.GetOutput(), input) {
+			continue
+		} else if op := s.GetOpType(); op != "Identity" && op != "Dropout" || n.builder.uses[input] > 1 {
+			return &s.node
+		}
+		input = s.GetInput()[0]
+	}
+	return new(node)
+}
+
 // exclusiveLayer returns the layer that computes input 0, if no other node uses its outputs or its weights.
 func (n *node) exclusiveLayer() *layer {
-	if n.graph == nil {
+	p := n.producer()
+	if p.layer == nil || n.builder.uses[p.GetOutput()[0]] > 1 || !n.builder.isUnique(p.constant(1), p.GetInput()[1]) {
 		return nil
 	}
-	input, uses := n.GetInput()[0], n.builder.uses
-	for _, s := range slices.Backward(n.graph.steps) {
-		if slices.Contains(s.GetOutput(), input) && s.layer != nil && uses[input] == 1 && n.builder.isUnique(s.constant(1), s.GetInput()[1]) {
-			return s.layer
-		}
-	}
-	return nil
+	return p.layer
 }
 
 // lowerGemm computes α·A·B + β·C.

@@ -151,7 +151,7 @@ func (b *Builder) SumInOrder(x *Array) *Array {
 	outer, cols := cutInner(loops)
 	summed := x.dims[last]
 	if len(summed) != 1 || cols.size == 1 || cols.strides[1] != 1 || summed.stride() < cols.size {
-		return b.addProduct(nil, x, Pack(width, 1, 1, func(int, int) float32 { return 1 }), 0)
+		return b.addProduct(nil, x, Pack(Matrix{Rows: width, Cols: 1, Groups: 1, At: func(int, int) float32 { return 1 }}), 0)
 	}
 	result := b.allocate(shape, dims, x)
 	b.emit(result, func(f *Frame) {

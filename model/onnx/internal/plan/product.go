@@ -62,11 +62,17 @@ type tap struct{ offset, depth, row int }
 func (b *Builder) emitProduct(mode kernel.Accumulation, result, x *Array, w *Weights, loops []loop, taps []tap, groupStride int) {
 	const maxRows = 256 // Their inputs stay in the cache from one panel to the next.
 	outer, rows := cutRows(loops)
+	mayHaveZeros := w.inStrips > 0 && w.isFinite && len(outer) == 0 && taps[0].depth == w.rows
 	b.emit(result, func(f *Frame) {
 		to, from, weights := f.at(result), f.at(x), f.at(w.values)
 		for row := 0; row < rows.size; row += maxRows {
 			m := min(maxRows, rows.size-row)
-			for _, p := range w.panels {
+			panels := w.panels
+			if mayHaveZeros && kernel.StripProduct(m, w.inStrips, w.rows, kernel.Rows{Data: from[row*rows.strides[1]:], Stride: rows.strides[1]},
+				weights[:w.rows*w.inStrips], kernel.Rows{Data: to[row*rows.strides[0]:], Stride: rows.strides[0]}) {
+				panels = panels[w.inStrips/kernel.PanelWidth:]
+			}
+			for _, p := range panels {
 				start := offsets{row*rows.strides[0] + p.column, row*rows.strides[1] + p.column/(w.cols/w.groups)*groupStride}
 				each(outer, start, func(at offsets) {
 					mode := mode

@@ -13,6 +13,9 @@ type Weights struct {
 	groups int
 	values *Array
 	panels []panel
+	// inStrips is the number of leading columns that are laid out for kernel.StripProduct. isFinite is set if they are finite.
+	inStrips int
+	isFinite bool
 	// cuts are the first rows of all segments but the first; see Linear.
 	cuts []int
 }
@@ -37,21 +40,36 @@ func (b *Builder) Weights(matrix *Array, groups int) *Weights {
 	return w
 }
 
-// Pack returns constant weights, which all plans of a model can use. Each panel is consecutive in memory. at returns an element.
-func Pack(rows, cols, groups int, at func(row, col int) float32) *Weights {
-	w, values := newWeights(rows, cols, groups), make([]float32, rows*cols)
+// Matrix describes constant weights.
+type Matrix struct {
+	Rows, Cols, Groups int
+	At                 func(row, col int) float32
+	// ExpectsZeros is set if about half of the inputs are likely to be 0.
+	ExpectsZeros bool
+}
+
+// Pack returns weights that all plans of a model can use. Each panel or strip is consecutive in memory.
+func Pack(m Matrix) *Weights {
+	rows := m.Rows
+	w, values := newWeights(rows, m.Cols, m.Groups), make([]float32, rows*m.Cols)
+	if m.ExpectsZeros {
+		w.inStrips = m.Cols - m.Cols%kernel.StripWidth
+	}
 	for i := range w.panels {
 		p := &w.panels[i]
-		if !w.isDepthwise() {
+		if inStrip := p.column % kernel.StripWidth; p.column < w.inStrips {
+			p.offset, p.stride = (p.column-inStrip)*rows+inStrip, kernel.StripWidth
+		} else if !w.isDepthwise() {
 			p.offset, p.stride = p.column*rows, p.width
 		}
 		for row := range rows {
 			for j := range p.width {
-				values[p.offset+row*p.stride+j] = at(row, p.column+j)
+				values[p.offset+row*p.stride+j] = m.At(row, p.column+j)
 			}
 		}
 	}
 	w.values = &Array{shape: []int{len(values)}, dims: rowMajor([]int{len(values)}), buffer: &buffer{data: values, isShared: true}}
+	w.isFinite = kernel.Finite(values[:rows*w.inStrips])
 	return w
 }
 
@@ -74,6 +92,7 @@ func (w *Weights) ScaleColumns(factors []float32) {
 			}
 		}
 	}
+	w.isFinite = kernel.Finite(w.values.buffer.data[:w.rows*w.inStrips])
 }
 
 // learnCuts makes a segment of each piece of x, but merges narrow pieces, because every segment costs a pass over the outputs.
