@@ -98,7 +98,7 @@ func TestOutputsMatchONNXRuntime(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			outputs, err := m.Run(inputs) // The second run uses the shape cache.
+			outputs, err := m.Run(inputs) // The second run repeats the plan of the first.
 			if err != nil || len(outputs) != len(first) {
 				t.Fatal(err)
 			}
@@ -157,7 +157,7 @@ func BenchmarkRun(b *testing.B) {
 			}
 			b.ReportAllocs()
 			for b.Loop() {
-				if _, err := m.Run(inputs); err != nil {
+				if _, err := m.RunRecords(inputs); err != nil {
 					b.Fatal(err)
 				}
 			}

@@ -99,7 +99,9 @@ func (b *Builder) Reshape(a *Array, shape []int) *Array {
 // Transpose returns the array whose dimension i is dimension order[i] of a.
 func (b *Builder) Transpose(a *Array, order []int) *Array {
 	if c := a.concatenation; c != nil {
-		return b.Concat(slices.Index(order, c.dim), c.mapped(func(piece *Array) *Array { return b.Transpose(piece, order) })...)
+		result := b.Concat(slices.Index(order, c.dim), c.mapped(func(piece *Array) *Array { return b.Transpose(piece, order) })...)
+		result.concatenation.join = func() *Array { return b.Transpose(b.joined(a), order) }
+		return result
 	}
 	shape, dims := make([]int, len(order)), make([]dimension, len(order))
 	for i, d := range order {

@@ -9,7 +9,9 @@ import (
 type concatenation struct {
 	dim    int
 	pieces []*Array
-	whole  *Array            // see joined
+	whole  *Array // see joined
+	// join, if not nil, provides whole as a view of another concatenation.
+	join   func() *Array
 	slices map[[2]int]*Array // the results of slicePieces, so that each is joined once
 }
 
@@ -56,7 +58,11 @@ func (b *Builder) joined(a *Array) *Array {
 	if c == nil {
 		return a
 	}
-	if c.whole == nil {
+	switch {
+	case c.whole != nil:
+	case c.join != nil:
+		c.whole = c.join()
+	default:
 		c.whole = b.allocate(a.shape, c.layout(a.shape), c.pieces...)
 		first := 0
 		for _, piece := range c.pieces {
