@@ -14,8 +14,9 @@ import (
 const (
 	// maxInstructions bounds the plans of a graph, since a server sees arbitrary shapes. Each counts as at least minInstructions.
 	maxInstructions, minInstructions = 1 << 16, 64
-	// blockBytes is the memory in which a block of records should be computed, so that it stays in the L2 cache.
-	blockBytes = 384 << 10
+	// A block of records is computed in minBlockBytes, so that it stays in the L2 cache. Each block reads all weights again, so
+	// large ones raise that to 1/weightsPerBlock of their size, up to maxBlockBytes.
+	minBlockBytes, maxBlockBytes, weightsPerBlock = 384 << 10, 8 << 20, 12
 	// maxBlockRecords is the size of a block that needs little memory.
 	maxBlockRecords = 256
 	// probeRecords is the size of the plan from which the size of a block is derived.
@@ -221,9 +222,9 @@ func (g *graph) runBlocks(e *execution, records int) bool {
 	if probe == nil {
 		return false
 	}
-	// The kernel for matrix products computes eight rows at a time.
-	count := min(max(blockBytes*probeRecords/max(probe.BlockBytes(), 1), 1), maxBlockRecords)
-	if count > 8 {
+	bytes := int(min(max(g.bytes/weightsPerBlock, minBlockBytes), maxBlockBytes))
+	count := min(max(bytes*probeRecords/max(probe.BlockBytes(), 1), 1), maxBlockRecords)
+	if count > 8 { // The kernel for matrix products computes eight rows at a time.
 		count -= count % 8
 	}
 	for first := 0; first < records; first += count {

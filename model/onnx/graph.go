@@ -21,6 +21,7 @@ type graph struct {
 	// captured lists the values that a subgraph reads from the enclosing graph.
 	captured []capture
 	plans    planCache
+	bytes    int64 // of the constants
 
 	// Used only while building:
 	indexes map[string]int
@@ -295,6 +296,7 @@ func (g *graph) finish() (bytes int64) {
 		bytes += tensorBytes(g.constants[i])
 	}
 	g.indexes, g.types, g.outer = nil, nil, nil
+	g.bytes = bytes
 	return bytes
 }
 

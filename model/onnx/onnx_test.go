@@ -155,6 +155,9 @@ func BenchmarkRun(b *testing.B) {
 			for _, in := range readExample(b, path).Inputs {
 				inputs = append(inputs, decode(b, in.Type, in.Shape, in.Values))
 			}
+			if _, err := m.RunRecords(inputs); err != nil { // the trace
+				b.Fatal(err)
+			}
 			b.ReportAllocs()
 			for b.Loop() {
 				if _, err := m.RunRecords(inputs); err != nil {
