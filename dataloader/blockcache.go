@@ -48,8 +48,9 @@ type BlockCache struct {
 	buffers              sync.Pool          // holds the *[]byte of finished writes
 	decoded, fetched     atomic.Int64
 
-	mu       sync.Mutex // guards bypassed
+	mu       sync.Mutex // guards bypassed and stored
 	bypassed map[string]string
+	stored   map[string]*storedFile // by directory
 }
 
 // Bypassed returns why files could not be cached, by their paths. Their readers have parsed them.
@@ -95,7 +96,7 @@ const maxFileThreads = 8
 func (c *BlockCache) init() {
 	threads := max(c.Threads, 1)
 	c.threads, c.sharedFiles = make(semaphore, threads), make(semaphore, (2*threads+maxFileThreads-1)/maxFileThreads)
-	c.uploads = weighted.NewWeighted(uploadBytes)
+	c.uploads, c.stored = weighted.NewWeighted(uploadBytes), make(map[string]*storedFile)
 }
 
 // StoreError is a failure of a BlockStore. Unlike an error in the data, it may not recur.
@@ -177,19 +178,36 @@ func (s *fileSummary) merge(other *fileSummary) {
 	}
 }
 
+// storedFile is what a cache knows about the objects of a file. All passes over the file share it, so only the first reads the index.
+type storedFile struct {
+	dir string
+
+	mu          sync.Mutex // guards the following fields, and is held while the file is decoded
+	storedIndex *fileIndex // nil until it has been read or written
+	touched     time.Time
+}
+
+func (c *BlockCache) storedFile(dir string) *storedFile {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.stored[dir] == nil {
+		c.stored[dir] = &storedFile{dir: dir}
+	}
+	return c.stored[dir]
+}
+
 // decodedFile is a file with one Decoding. It is safe for concurrent use.
 type decodedFile struct {
 	*decoder
+	*storedFile
 	cache *BlockCache
 	file  File // without cached
 	rules tabular.Rules
-	dir   string
 
-	mu         sync.Mutex // guards the following fields, and is held while the file is decoded
-	index      *fileIndex // nil until it is known
+	// storedFile.mu guards the following fields.
+	index      *fileIndex // nil until it is known; unlike storedIndex, it may be Irregular
 	rebuilds   int
 	rebuildErr error // of the last rebuild
-	touched    time.Time
 }
 
 // touchInterval is how often a reader postpones the expiry of a file's blocks.
@@ -197,9 +215,13 @@ const touchInterval = 10 * time.Minute
 
 // touch postpones the expiry of the blocks, unless it has just done so. The caller holds mu.
 func (f *decodedFile) touch(ctx context.Context) {
-	if time.Since(f.touched) > touchInterval {
-		f.touched = time.Now()
-		_, _ = f.cache.Store.Touch(ctx, f.dir+indexObject) // Blocks that expire early are decoded again.
+	now := time.Now()
+	if now.Sub(f.touched) <= touchInterval {
+		return
+	}
+	_, _ = f.cache.Store.Touch(ctx, f.dir+indexObject) // Blocks that expire early are decoded again.
+	if ctx.Err() == nil {
+		f.touched = now
 	}
 }
 
@@ -230,7 +252,7 @@ func (c *BlockCache) attach(files []File, rules tabular.Rules, decoders ...*deco
 		}
 		cached := new(cachedFile)
 		for _, d := range decoders {
-			cached.decodings = append(cached.decodings, &decodedFile{decoder: d, cache: c, file: *f, rules: rules, dir: d.name(*f, rules)})
+			cached.decodings = append(cached.decodings, &decodedFile{decoder: d, storedFile: c.storedFile(d.name(*f, rules)), cache: c, file: *f, rules: rules})
 		}
 		f.cached = cached
 	}
@@ -261,25 +283,35 @@ func (f *decodedFile) open(ctx context.Context, open Opener, mayDecode bool) (*f
 	if f.index != nil {
 		return f.index, nil
 	}
-	index := new(fileIndex)
-	exists, err := f.cache.load(ctx, f.dir+indexObject, index)
-	switch {
-	case err != nil:
+	index, err := f.loadIndex(ctx)
+	if index == nil && err == nil && mayDecode {
+		index, err = f.decode(ctx, open, true)
+	}
+	if index == nil {
 		return nil, err
-	case exists:
-		f.touch(ctx)
-	case !mayDecode:
-		return nil, nil
-	default:
-		if index, err = f.decode(ctx, open, true); err != nil {
-			return nil, err
-		}
 	}
 	if index.Irregular != "" {
 		f.cache.bypass(f.file.Path, index.Irregular)
 		f.discard(ctx)
+	} else {
+		f.storedIndex = index
 	}
 	f.index = index
+	return index, nil
+}
+
+// loadIndex returns the stored index, or nil, and postpones its expiry. The caller holds mu.
+func (f *decodedFile) loadIndex(ctx context.Context) (*fileIndex, error) {
+	var touching sync.WaitGroup
+	defer touching.Wait()
+	touching.Go(func() { f.touch(ctx) }) // An index that is written after this call needs no other.
+	if f.storedIndex != nil {
+		return f.storedIndex, nil
+	}
+	index := new(fileIndex)
+	if exists, err := f.cache.load(ctx, f.dir+indexObject, index); !exists {
+		return nil, err
+	}
 	return index, nil
 }
 
@@ -290,7 +322,9 @@ func (f *decodedFile) discard(ctx context.Context) {
 	}
 }
 
+// deleteAll deletes the objects of the file. The caller holds mu.
 func (f *decodedFile) deleteAll(ctx context.Context) {
+	f.storedIndex = nil
 	if store, ok := f.cache.Store.(blockDeleter); ok {
 		_ = store.DeleteAll(ctx, f.dir+"/") // Garbage collection deletes the rest.
 	}

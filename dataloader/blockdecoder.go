@@ -110,7 +110,7 @@ func (f *decodedFile) decode(ctx context.Context, open Opener, mayResume bool) (
 	case ctx.Err() != nil:
 		return nil, context.Cause(ctx)
 	case err == nil:
-		return &p.Index, nil
+		return new(p.Index), nil // A copy does not keep the rest of p in memory.
 	}
 	return &fileIndex{Irregular: err.Error()}, nil
 }
@@ -256,6 +256,14 @@ func (f *decodedFile) decodeLines(ctx context.Context, open Opener, u *uploader,
 	if !f.mayDecodeLines() {
 		return nil, csv.ErrIrregular
 	}
+	earlier := f.newProgress()
+	if mayResume { // The lookup overlaps with the decoding of other files.
+		exists, err := f.cache.load(ctx, f.dir+progressObject, earlier)
+		if err != nil {
+			return nil, err
+		}
+		mayResume = exists && len(earlier.Index.HasMissing) == len(f.Numbers)
+	}
 	if f.file.Bytes > minSharedBytes {
 		if err := f.cache.sharedFiles.acquire(ctx); err != nil {
 			return nil, err
@@ -276,7 +284,7 @@ func (f *decodedFile) decodeLines(ctx context.Context, open Opener, u *uploader,
 	d.header = d.reader.ChunkContext()
 	chunks, err := d.reader.Chunks()
 	if err == nil && mayResume {
-		err = d.resume(ctx, chunks)
+		err = d.resume(earlier, chunks)
 	}
 	for err == nil {
 		if err = d.decodeSome(ctx, chunks); err == nil {
@@ -321,11 +329,7 @@ type lineParser struct {
 }
 
 // resume skips the chunks that an earlier decoder has stored.
-func (d *lineDecoder) resume(ctx context.Context, chunks *csv.Chunks) error {
-	earlier := d.newProgress()
-	if exists, err := d.cache.load(ctx, d.dir+progressObject, earlier); !exists || len(earlier.Index.HasMissing) != len(d.Numbers) {
-		return err
-	}
+func (d *lineDecoder) resume(earlier *progress, chunks *csv.Chunks) error {
 	for _, hash := range earlier.Index.Blocks {
 		chunk, _, err := chunks.Next(d.BlockRecords)
 		if errors.Is(err, io.EOF) || (err == nil && hashOf(d.header, chunk.String()) != hash) {

@@ -175,7 +175,10 @@ func forEachCached(files []File, prepare func(context.Context, *cachedFile)) fun
 	return func(ctx context.Context) {
 		var next atomic.Int64
 		var running sync.WaitGroup
-		for range cap(files[0].cached.decodings[0].cache.threads) {
+		// While some files wait for the store, the others keep the threads busy.
+		atOnce := min(2*cap(files[0].cached.decodings[0].cache.threads), len(files))
+		running.Go(func() { _ = loadIndexes(ctx, files[atOnce:]) })
+		for range atOnce {
 			running.Go(func() {
 				for i := int(next.Add(1)) - 1; i < len(files) && ctx.Err() == nil; i = int(next.Add(1)) - 1 {
 					prepare(ctx, files[i].cached)
@@ -184,6 +187,14 @@ func forEachCached(files []File, prepare func(context.Context, *cachedFile)) fun
 		}
 		running.Wait()
 	}
+}
+
+// loadIndexes reads the indexes that the store has of some cached files, dozens at a time.
+func loadIndexes(ctx context.Context, files []File) error {
+	return readahead.Each(ctx, len(files), readahead.AtMost(0), func(ctx context.Context, i int) error {
+		_, err := files[i].cached.decodings[0].open(ctx, nil, false)
+		return err
+	})
 }
 
 // inBackground starts work, which may be nil. stop cancels it, and waits for it.

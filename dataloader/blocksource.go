@@ -1,7 +1,6 @@
 package dataloader
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/weir-ml/weir/dataloader/internal/block"
@@ -49,7 +48,7 @@ func classesOf(b *block.Block, l *tabular.Layout) (classes []int32, err error) {
 
 // replay has the effects that parsing the file has on the layout l and on visit.
 func (s *blockSource) replay(ctx context.Context, open Opener, l *tabular.Layout, visit visitor) error {
-	if err := cmp.Or(s.index.Invalid.replay(s.file.Path, l.Bad), s.replaySummary(ctx, open, l)); err != nil {
+	if err := s.index.Invalid.replay(s.file.Path, l.Bad); err != nil {
 		return err
 	}
 	l.Transcoder.FirstLine, l.Joined = s.index.ForeignLine, s.index.Joined
@@ -65,15 +64,33 @@ func (s *blockSource) replay(ctx context.Context, open Opener, l *tabular.Layout
 			return s.outlines(ctx, open, i*outlineBlocks)
 		}
 	}
-	for blocks, err := range readahead.InOrder(ctx, objects, readahead.AtMost(int64(objectBytes)), read) {
-		for i := 0; i < len(blocks) && err == nil; i++ {
-			err = r.add(blocks[i])
+	needsSummary := len(l.Spellings) > 0
+	readPart := func(ctx context.Context, i int) (part filePart, err error) {
+		if i > 0 {
+			part.blocks, err = read(ctx, i-1)
+		} else if needsSummary {
+			part.summary, err = s.summary(ctx, open)
+		}
+		return part, err
+	}
+	for part, err := range readahead.InOrder(ctx, 1+objects, readahead.AtMost(int64(objectBytes)), readPart) {
+		if err == nil && part.summary != nil {
+			part.summary.addTo(l)
+		}
+		for i := 0; i < len(part.blocks) && err == nil; i++ {
+			err = r.add(part.blocks[i])
 		}
 		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// filePart is one of the objects that replay fetches together: first the summary, and then blocks or outlines.
+type filePart struct {
+	summary *fileSummary
+	blocks  []*block.Block
 }
 
 // replayer passes the records of a file's blocks, or of their outlines, to a visitor.
@@ -102,24 +119,20 @@ func (r *replayer) add(b *block.Block) error {
 	return err
 }
 
-// replaySummary adds the traits and spellings of the file to those that a split collects in its layout.
-func (s *blockSource) replaySummary(ctx context.Context, open Opener, l *tabular.Layout) error {
-	if len(l.Spellings) == 0 {
-		return nil
-	}
-	var summary *fileSummary
-	err := s.fetch(ctx, open, func() (bool, error) {
+func (s *blockSource) summary(ctx context.Context, open Opener) (summary *fileSummary, err error) {
+	err = s.fetch(ctx, open, func() (bool, error) {
 		summary = newFileSummary()
 		return s.cache.load(ctx, s.dir+summaryObject, summary)
 	})
-	if err != nil {
-		return err
-	}
+	return summary, err
+}
+
+// addTo adds the traits and spellings of a file to those that a split collects in its layout.
+func (s *fileSummary) addTo(l *tabular.Layout) {
 	for i, spellings := range l.Spellings {
-		spellings.Merge(entryOf(summary.Spellings, l.CategoryColumn(i)))
+		spellings.Merge(entryOf(s.Spellings, l.CategoryColumn(i)))
 	}
 	for i, traits := range l.Traits {
-		traits.Merge(entryOf(summary.Traits, l.CategoryColumn(i)))
+		traits.Merge(entryOf(s.Traits, l.CategoryColumn(i)))
 	}
-	return nil
 }

@@ -95,37 +95,51 @@ func (s *splitter) saveStatistics(ctx context.Context, files []File) {
 // restoreStatistics continues from the stored statistics that cover the most files, completes the entries of those files, and
 // returns their number.
 func (s *splitter) restoreStatistics(ctx context.Context, open Opener, files []File) (numFiles int, err error) {
-	const maxNewFiles = 1000
 	keys := s.statisticsKeys(files)
-	for numFiles = len(keys); numFiles > max(len(keys)-maxNewFiles, 0); numFiles-- {
-		stats := new(statistics)
-		exists, err := s.Blocks.load(ctx, keys[numFiles-1], stats)
-		if err != nil {
-			return 0, err
-		}
-		if !exists || len(stats.Columns) != len(s.columns) || len(stats.Elapsed) != len(s.elapsed) {
-			continue
-		}
-		if err := s.completeFiles(ctx, open, files[:numFiles]); errors.Is(err, errNoIndex) {
-			break
-		} else if err != nil {
-			return 0, err
-		}
-		_, _ = s.Blocks.Store.Touch(ctx, keys[numFiles-1]) // If they expire early, a later split reads all blocks.
-		s.restore(stats)
-		return numFiles, nil
+	stats, numFiles, err := s.findStatistics(ctx, keys)
+	if stats == nil {
+		return 0, err
 	}
-	return 0, nil
+	if err := s.completeFiles(ctx, open, files[:numFiles]); errors.Is(err, errNoIndex) {
+		return 0, nil
+	} else if err != nil {
+		return 0, err
+	}
+	_, _ = s.Blocks.Store.Touch(ctx, keys[numFiles-1]) // If they expire early, a later split reads all blocks.
+	s.restore(stats)
+	return numFiles, nil
+}
+
+// findStatistics returns the statistics of the last key that has any, or nil, and the number of files that they cover. It looks
+// up as many keys at once as it has already missed, so that it rarely reads the statistics of a still earlier day.
+func (s *splitter) findStatistics(ctx context.Context, keys []string) (_ *statistics, numFiles int, _ error) {
+	const maxNewFiles, assumedBytes = 1000, 1 << 20
+	limit := min(len(keys), maxNewFiles)
+	for missed := 0; missed < limit; {
+		last := len(keys) - 1 - missed
+		read := func(ctx context.Context, i int) (*statistics, error) {
+			stats := new(statistics)
+			exists, err := s.Blocks.load(ctx, keys[last-i], stats)
+			if !exists || len(stats.Columns) != len(s.columns) || len(stats.Elapsed) != len(s.elapsed) {
+				return nil, err
+			}
+			return stats, nil
+		}
+		for stats, err := range readahead.InOrder(ctx, min(max(missed, 1), limit-missed), readahead.AtMost(assumedBytes), read) {
+			if stats != nil || err != nil {
+				return stats, len(keys) - missed, err
+			}
+			missed++
+		}
+	}
+	return nil, 0, nil
 }
 
 var errNoIndex = errors.New("a file has no index")
 
 // completeFiles has the effects that reading the files has, except on the statistics.
 func (s *splitter) completeFiles(ctx context.Context, open Opener, files []File) error {
-	if err := readahead.Each(ctx, len(files), readahead.AtMost(0), func(ctx context.Context, i int) error {
-		_, err := files[i].cached.decodings[0].open(ctx, open, false)
-		return err
-	}); err != nil {
+	if err := loadIndexes(ctx, files); err != nil {
 		return err
 	}
 	indexes := make([]*fileIndex, len(files))
