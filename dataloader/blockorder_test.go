@@ -117,9 +117,10 @@ func TestReplicaFetchesOnlyItsShare(t *testing.T) {
 			defer table.Close()
 			p := Plan{Records: data.Records, Replicas: 4, Batch: 2, Epochs: 1, Seed: 1, Blocks: table.Blocks, InOrder: c.inOrder}
 			table.Reserve(p, 1)
+			var ahead Lookahead
 			var b model.Batch
 			for step := range p.Steps() {
-				table.Expect(p.Draw(nil, min(step+table.Lead(p), p.Steps()-1), 2))
+				ahead.Advance(table, p, step, 2)
 				if _, err := table.Batch(p.Draw(nil, step, 2), &b, nil); err != nil {
 					t.Fatal(err)
 				}

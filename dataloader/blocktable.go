@@ -26,6 +26,8 @@ type BlockTable struct {
 	clock   atomic.Int64                  // counts the calls of Batch and Expect
 	scratch sync.Pool                     // holds *batchScratch values
 
+	keySample atomic.Pointer[KeySample] // the result of SampleKeys
+
 	classifying sync.Mutex // guards layout, whose Classify remembers spellings
 	layout      *tabular.Layout
 
@@ -55,8 +57,8 @@ type batchScratch struct {
 	records tabular.Block
 }
 
-// concurrentFetches hides the latency of an object store.
-const concurrentFetches = 16
+// concurrentFetches hides the latency of an object store. A shuffle window takes one round of requests.
+const concurrentFetches = mixedBlocks
 
 // OpenBlocks is Blocks.Open for a dataset of any size. d.Records may be too high.
 func (d Dataset) OpenBlocks(ctx context.Context, open Opener) (*BlockTable, error) {
@@ -116,31 +118,39 @@ func (b *Blocks) Open(ctx context.Context, open Opener) (*BlockTable, error) {
 // Close ends all fetches. No other method may be running.
 func (t *BlockTable) Close() { t.close() }
 
-// blocksAhead is the number of blocks by which the fetches of all replicas together precede their use.
-const blocksAhead = mixedBlocks / 4
+// blocksAhead returns the number of blocks by which the fetches of all replicas together precede their use. More replicas use
+// them faster. Shuffling replicas fetch a whole window at once, and have memory for the next one only.
+func blocksAhead(p Plan) int {
+	if p.InOrder {
+		return min(max(2*p.Replicas, concurrentFetches/4), concurrentFetches)
+	}
+	return p.Replicas * max(windowBlocks(p.Replicas)/2, minWindowBlocks-1)
+}
 
 // recordsPerBlock returns the mean number of selected records in a block.
 func (b *Blocks) recordsPerBlock() int { return max(b.Records()/max(len(b.spans), 1), 1) }
 
 // Lead returns the number of a plan's training steps by which calls of Expect should precede those of Batch.
 func (t *BlockTable) Lead(p Plan) uint64 {
-	return uint64(max(blocksAhead*t.recordsPerBlock()/(p.Replicas*p.Batch), 1))
+	return uint64(max(blocksAhead(p)*t.recordsPerBlock()/(p.Replicas*p.Batch), 1))
 }
 
 // capacityFor returns the number of blocks that some of a plan's replicas use at a time.
 func (t *BlockTable) capacityFor(p Plan, replicas int) int {
 	const margin = 4 // Blocks and windows differ in size.
 	if p.InOrder {
-		return 2*blocksAhead + margin + 2*p.Replicas*p.Batch/t.recordsPerBlock() // Used blocks are more recent than expected ones.
+		return 2*blocksAhead(p) + margin + 2*p.Replicas*p.Batch/t.recordsPerBlock() // Used blocks are more recent than expected ones.
 	}
 	return replicas * (2*windowBlocks(p.Replicas) + margin + 2*p.Batch/t.recordsPerBlock())
 }
 
 // Reserve makes the cache large enough for the given number of a plan's replicas.
-func (t *BlockTable) Reserve(p Plan, replicas int) {
+func (t *BlockTable) Reserve(p Plan, replicas int) { t.reserve(t.capacityFor(p, replicas)) }
+
+func (t *BlockTable) reserve(blocks int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.capacity = max(t.capacity, t.capacityFor(p, replicas))
+	t.capacity = max(t.capacity, blocks)
 }
 
 // CacheBytes returns the most memory that the cache takes after a call of Reserve with the same arguments.
@@ -157,6 +167,38 @@ func (t *BlockTable) CacheBytes(p Plan, replicas int) int64 {
 // Expect starts to fetch the blocks of the given records.
 func (t *BlockTable) Expect(records []int) {
 	t.eachBlock(records, func(*loadedBlock, int) {})
+}
+
+// Lookahead makes the calls of Expect for one replica of a plan. The zero value is ready to use.
+type Lookahead struct {
+	next    uint64 // the first training step that has not been expected
+	records []int
+}
+
+// Advance starts to fetch the blocks of the training steps from step to the table's Lead after it. It usually adds only the last
+// of them, but all at the start and after a rollback.
+func (a *Lookahead) Advance(t *BlockTable, p Plan, step uint64, replica int) {
+	end := min(step+t.Lead(p)+1, p.Steps())
+	if a.next < step || a.next > end {
+		a.next = step
+	}
+	for ; a.next < end; a.next++ {
+		a.records = p.Draw(a.records, a.next, replica)
+		t.Expect(a.records)
+	}
+}
+
+// ExpectAscending starts to fetch the first few dozen blocks of records in ascending order, which may be far apart. A reader without
+// a Plan calls it before each batch, with all the records that remain.
+func (t *BlockTable) ExpectAscending(records []int) {
+	const ahead = concurrentFetches / 2
+	t.reserve(ahead)
+	end := 0
+	for blocks := 0; blocks < ahead && end < len(records); blocks++ {
+		index, _ := slices.BinarySearch(t.ends, records[end]+1)
+		end, _ = slices.BinarySearch(records, t.ends[index])
+	}
+	t.Expect(records[:end])
 }
 
 // eachBlock calls visit with the entry of each record's block, and the record's index in the rows of that entry.

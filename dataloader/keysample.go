@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/weir-ml/weir/dataloader/internal/block"
+	"github.com/weir-ml/weir/internal/wait/readahead"
 )
 
 // KeySample is a random sample of the distinct keys in the files of a dataset. It includes the records that the dataset does
@@ -28,28 +29,28 @@ func (s *KeySample) NumKeys() (n float64) {
 	return n * s.Scale
 }
 
-// SampleKeys returns a sample of the keys. It reads no block.
+// SampleKeys returns a sample of the keys, which the caller must not modify. It reads no block, and nothing after its first success.
 func (t *BlockTable) SampleKeys(ctx context.Context) (KeySample, error) {
+	if sample := t.keySample.Load(); sample != nil {
+		return *sample, nil
+	}
 	var all block.KeySample
+	read := func(ctx context.Context, i int) (*block.KeySample, error) {
+		return t.sources[i].sampleKeys(ctx, t.open)
+	}
+	for sample, err := range readahead.InOrder(ctx, len(t.sources), readahead.AtMost(keySampleBytes), read) {
+		if err != nil {
+			return KeySample{}, err
+		} else if sample != nil {
+			all.Merge(sample)
+		}
+	}
 	numRecords, s := 0, t.dataset.Selection
 	isRandom := s == nil || (t.dataset.HoldsOutAtRandom() && !s.Downsamples() && s.Group == "")
 	for i, source := range t.sources {
-		if source == nil {
-			continue
+		if source != nil {
+			numRecords, isRandom = numRecords+source.index.Records, isRandom && t.dataset.Files[i].Skip == 0
 		}
-		stored := new(block.KeySample)
-		if err := source.fetch(ctx, t.open, func() (bool, error) { return source.cache.load(ctx, source.dir+keysObject, stored) }); err != nil {
-			return KeySample{}, err
-		}
-		projected := &block.KeySample{ZeroBits: stored.ZeroBits, Uses: make(map[block.CategoryKey]int)}
-		for k, uses := range stored.Uses {
-			k.Category = slices.Index(source.projection.Categories, k.Category)
-			if k.Category >= 0 {
-				projected.Uses[k] = uses
-			}
-		}
-		all.Merge(projected)
-		numRecords, isRandom = numRecords+source.index.Records, isRandom && t.dataset.Files[i].Skip == 0
 	}
 	sample := KeySample{Scale: math.Ldexp(1, all.ZeroBits), Share: float64(t.Records()) / float64(max(numRecords, 1)), IsRandom: isRandom}
 	for range t.dataset.Schema.Categories {
@@ -58,5 +59,28 @@ func (t *BlockTable) SampleKeys(ctx context.Context) (KeySample, error) {
 	for k, uses := range all.Uses {
 		sample.Uses[k.Category][k.Key] = uses
 	}
+	t.keySample.Store(&sample)
 	return sample, nil
+}
+
+// keySampleBytes is about the memory of a large file's sample.
+const keySampleBytes = 1 << 20
+
+// sampleKeys returns the file's sample of the reader's categories. A nil source has none.
+func (s *blockSource) sampleKeys(ctx context.Context, open Opener) (*block.KeySample, error) {
+	if s == nil {
+		return nil, nil
+	}
+	stored := new(block.KeySample)
+	if err := s.fetch(ctx, open, func() (bool, error) { return s.cache.load(ctx, s.dir+keysObject, stored) }); err != nil {
+		return nil, err
+	}
+	projected := &block.KeySample{ZeroBits: stored.ZeroBits, Uses: make(map[block.CategoryKey]int)}
+	for k, uses := range stored.Uses {
+		k.Category = slices.Index(s.projection.Categories, k.Category)
+		if k.Category >= 0 {
+			projected.Uses[k] = uses
+		}
+	}
+	return projected, nil
 }

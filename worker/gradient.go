@@ -165,7 +165,7 @@ type replica struct {
 	memory    *shm.Memory       // holds the gradient and the worker's parameters; nil if they are private
 	workspace *model.Workspace
 	records   []int
-	expected  []int // buffer of expectRecords
+	expected  dataloader.Lookahead
 	only      []int // if not nil, the records that an examiner has put in place of the replica's own
 	current   loadedBatch
 	next      loadedBatch // prefetched for the next step; unused without an embedding table

@@ -133,10 +133,9 @@ func (o *objective) loadNext(r *replica, t uint64) {
 	b.batch, b.err = o.model.Shorten(b.buffer, &b.truncated), nil
 }
 
-// expectRecords starts to fetch the blocks that a replica needs some time after training step t.
+// expectRecords starts to fetch the blocks that a replica needs in training step t and for some time after it.
 func (o *objective) expectRecords(r *replica, t uint64) {
-	if later := t + o.blocks.Lead(o.plan); later < o.plan.Steps() && r.only == nil {
-		r.expected = o.plan.Draw(r.expected, later, r.index)
-		o.blocks.Expect(r.expected)
+	if r.only == nil {
+		r.expected.Advance(o.blocks, o.plan, t, r.index)
 	}
 }

@@ -165,6 +165,7 @@ func sampleBlocks(ctx context.Context, data dataloader.Dataset, open dataloader.
 	}
 	batches := []decodedBatch{}
 	for some := range slices.Chunk(records, sampleBatch) {
+		table.ExpectAscending(records[len(batches)*sampleBatch:])
 		var b decodedBatch
 		if b.keys, err = table.Batch(some, &b.Batch, nil); err != nil {
 			return nil, err
