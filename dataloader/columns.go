@@ -141,7 +141,7 @@ func (s *splitter) sampleColumn(ctx context.Context, open Opener, files []File, 
 		if sampled > 0 {
 			continue
 		}
-		err := readStrings(ctx, open, f, s.rules(), nil, []string{name}, func(fields []string, _ int64, _ *fieldLocator) error {
+		err := readStrings(ctx, open, f, s.rules(), nil, nil, []string{name}, func(fields []string, _ int64, _ *fieldLocator) error {
 			prevValues := values
 			add(strings.TrimSpace(fields[0]))
 			sampled += values - prevValues

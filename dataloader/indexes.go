@@ -44,7 +44,7 @@ func hasIndicators(ctx context.Context, open Opener, f File) bool {
 	const minFeatures = 500
 	highest := uint64(0)
 	rules := tabular.Rules{Edition: edition.Newest}
-	err := readStrings(ctx, open, f, rules, nil, indicatorColumns, func(fields []string, number int64, _ *fieldLocator) error {
+	err := readStrings(ctx, open, f, rules, nil, nil, indicatorColumns, func(fields []string, number int64, _ *fieldLocator) error {
 		for text := range strings.SplitSeq(fields[1], tabular.ListSeparator) {
 			index, _ := strconv.ParseUint(text, 10, 64) // It is 0 for an empty list.
 			highest = max(highest, index)

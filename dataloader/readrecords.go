@@ -21,6 +21,12 @@ import (
 // Missing values are empty. The fields are valid until visit returns. Unlike Open, it does not verify the files'
 // digests. A raw column of model.KindJSON is returned as JSON text.
 func ReadTexts(ctx context.Context, open Opener, d Dataset, columns []string, visit func(fields []string) error) error {
+	return SkimTexts(ctx, open, d, columns, nil, visit)
+}
+
+// SkimTexts is ReadTexts for a caller that needs only some records. If needsNext is not nil and returns false before a record,
+// visit may get any fields for it, and errors in it may go unnoticed.
+func SkimTexts(ctx context.Context, open Opener, d Dataset, columns []string, needsNext func() bool, visit func(fields []string) error) error {
 	d, err := d.assigned(ctx, open)
 	if err != nil {
 		return err
@@ -40,13 +46,17 @@ func ReadTexts(ctx context.Context, open Opener, d Dataset, columns []string, vi
 			return err
 		}
 		skipTo := index + uint64(f.Skip)
-		if err := readStrings(ctx, open, f, rules, invalid, columns, func(fields []string, record int64, _ *fieldLocator) error {
+		var isWanted func() bool
+		if needsNext != nil {
+			isWanted = func() bool { return index >= skipTo && needsNext() && d.Selection.contains(index) }
+		}
+		if err := readStrings(ctx, open, f, rules, invalid, isWanted, columns, func(fields []string, record int64, _ *fieldLocator) error {
 			index++
 			if index <= skipTo || !d.Selection.contains(index-1) {
 				return nil
 			}
 			for i, field := range fields {
-				if markers.Missing(strings.TrimSpace(field), inNumbers[i]) {
+				if field != "" && markers.Missing(strings.TrimSpace(field), inNumbers[i]) {
 					fields[i] = ""
 				}
 			}
@@ -77,7 +87,7 @@ func ReadRecords(ctx context.Context, open Opener, path string, columns, verbati
 		r.GivenHeader = columns
 	}
 	presence := newPresenceCheck(columns, verbatim, visit)
-	err := readStrings(ctx, open, File{Path: path}, r, nil, columns, func(fields []string, _ int64, at *fieldLocator) error {
+	err := readStrings(ctx, open, File{Path: path}, r, nil, nil, columns, func(fields []string, _ int64, at *fieldLocator) error {
 		return presence.add(fields, at)
 	})
 	if err != nil {
@@ -287,9 +297,9 @@ func (l *fieldLocator) wrapError(field int, err error) error {
 }
 
 // readStrings calls visit for each record of a file with its 1-based number, except for the records whose indexes are
-// in invalid.
+// in invalid. isWanted is as for Source.readFile.
 func readStrings(
-	ctx context.Context, open Opener, f File, rules tabular.Rules, invalid []int64,
+	ctx context.Context, open Opener, f File, rules tabular.Rules, invalid []int64, isWanted func() bool,
 	columns []string, visit func(fields []string, recordNumber int64, at *fieldLocator) error,
 ) error {
 	in, err := openInput(ctx, open, f, rules)
@@ -310,6 +320,7 @@ func readStrings(
 			rules.Note(problem)
 		}
 	}
+	skim(r, isWanted)
 	return visitStrings(ctx, r, invalid, columns, visit)
 }
 

@@ -192,9 +192,7 @@ func (s Source) readFile(
 	if r == nil {
 		return err
 	}
-	if lines := csvReaderOf(r); lines != nil && isWanted != nil {
-		lines.Skim(isWanted)
-	}
+	skim(r, isWanted)
 	locator, failure := project(r, columns, s.copied)
 	if failure == nil {
 		at := &Place{fieldLocator: *locator, name: r.Columns().Name}
@@ -211,6 +209,13 @@ func (s Source) readFile(
 	}
 	_, err = in.verify(f)
 	return cmp.Or(err, failure)
+}
+
+// skim lets a reader of CSV skip the fields of the records that are not wanted. isWanted may be nil.
+func skim(r tabular.Reader, isWanted func() bool) {
+	if lines := csvReaderOf(r); lines != nil && isWanted != nil {
+		lines.Skim(isWanted)
+	}
 }
 
 // IsPlainParquet reports whether the table consists of all records of Parquet files outside archives, so that another

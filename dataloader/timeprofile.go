@@ -194,7 +194,7 @@ func inferDateOrders(ctx context.Context, open Opener, d Description, cause erro
 	}
 	times := make([]timeProfiler, len(columns))
 	for _, f := range slices.Concat(d.Files, d.Test) {
-		err := readStrings(ctx, open, f, d.rules(), nil, columns, func(fields []string, _ int64, _ *fieldLocator) error {
+		err := readStrings(ctx, open, f, d.rules(), nil, nil, columns, func(fields []string, _ int64, _ *fieldLocator) error {
 			for i, field := range fields {
 				times[i].add(strings.TrimSpace(field))
 			}

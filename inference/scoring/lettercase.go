@@ -63,14 +63,20 @@ func (c *CaseCheck) Columns() (names []string) {
 	return names
 }
 
+// NeedsNext reports whether the next call of Add reads its fields.
+func (c *CaseCheck) NeedsNext() bool {
+	return c.records < denseRecords || (c.records+1-denseRecords)%countStride == 0
+}
+
 // Add counts a record, given the fields of c.Columns.
 func (c *CaseCheck) Add(fields []string) {
+	isCounted := c.NeedsNext()
 	c.records++
+	if !isCounted {
+		return
+	}
 	weight := 1
 	if c.records > denseRecords {
-		if (c.records-denseRecords)%countStride != 0 {
-			return
-		}
 		weight = countStride
 	}
 	for i, column := range c.columns {

@@ -50,7 +50,7 @@ func (s *Scorer) newCaseReader(ctx context.Context, step Step, data dataloader.D
 	ctx, r.cancel = context.WithCancel(ctx)
 	r.start = sync.OnceFunc(func() {
 		r.reading.Go(func() error {
-			return dataloader.ReadTexts(ctx, s.open, data, r.counts.Columns(), func(fields []string) error {
+			return dataloader.SkimTexts(ctx, s.open, data, r.counts.Columns(), r.counts.NeedsNext, func(fields []string) error {
 				r.counts.Add(fields)
 				return nil
 			})
