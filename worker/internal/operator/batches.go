@@ -61,29 +61,16 @@ type batchSource interface {
 }
 
 // tableBatches is the batchSource of a Scorer's table.
-type tableBatches struct {
-	scorer   *Scorer
-	selected []int // the indexes of the records; nil selects all
-}
+type tableBatches struct{ scorer *Scorer }
 
-func (t tableBatches) Records() int {
-	if t.selected != nil {
-		return len(t.selected)
-	}
-	return t.scorer.Table.Records()
-}
+func (t tableBatches) Records() int { return t.scorer.Table.Records() }
 
 func (tableBatches) expect(_, end, _ int) int { return end }
 
 func (t tableBatches) newLoader() func(context.Context, *scoredBatch) error {
 	s := t.scorer
 	return func(_ context.Context, b *scoredBatch) error {
-		if t.selected == nil {
-			b.batch = s.Table.Block(b.first, b.end)
-		} else {
-			s.Table.Batch(t.selected[b.first:b.end], &b.memory)
-			b.batch = b.memory
-		}
+		b.batch = s.Table.Block(b.first, b.end)
 		b.batch.Table, b.batch.Selection, b.isUnknown = s.Rows, s.Selection, s.Unknown
 		return nil
 	}
@@ -121,23 +108,11 @@ func eachBatch(
 	})
 }
 
-// outputBatch is what an evaluation needs of a batch on which the model has run. Its slices are those of model.Batch.
-type outputBatch struct {
-	Rows             int
-	Labels           []int32
-	Targets, Weights []float32
-	Groups           []uint64
-	Categories, Bags []uint32 // only if a category defines the groups
-	Outputs          []float32
-	// Values counts the categorical values, and Unknown those without an embedding row.
-	Values, Unknown int
-}
-
-// newPass returns a pass that adds the records of a source to an evaluation. Its segments have equal numbers of batches, so the
+// newPass returns a pass that adds all records to an evaluation. Its segments have equal numbers of batches, so the
 // batches do not depend on them. If visit is not nil, it gets each batch that has been added, without the model's inputs.
-func (s *Scorer) newPass(evaluation *model.Evaluation, source batchSource, segments int, visit func(model.Batch)) pass[*outputBatch] {
+func (s *Scorer) newPass(evaluation *model.Evaluation, segments int, visit func(model.Batch)) pass[*outputBatch] {
 	const partValues = 1 << 17 // A request to the store takes as long as scoring several batches.
-	size := scoreBatchSize(s.Model)
+	source, size, consumed := s.source(), scoreBatchSize(s.Model), 0
 	batches := (source.Records() + size - 1) / size
 	newWorker := func() func(context.Context, *scoredBatch) error { return s.newInference(source) }
 	return pass[*outputBatch]{
@@ -148,9 +123,11 @@ func (s *Scorer) newPass(evaluation *model.Evaluation, source batchSource, segme
 			return end - first, eachBatch(ctx, source, r, max(s.threads, 1), newWorker, func(b *scoredBatch) error { return emit(&b.output) })
 		},
 		consume: func(_ batchPosition, o *outputBatch) error {
-			b := model.Batch{Rows: o.Rows, Labels: o.Labels, Targets: o.Targets, Weights: o.Weights, Groups: o.Groups, Categories: o.Categories, Bags: o.Bags}
-			evaluation.AddUnknown(o.Unknown, o.Values)
-			evaluation.AddInferred(b, o.Outputs)
+			for _, slice := range s.slices {
+				slice.add(o, consumed, size)
+			}
+			consumed += o.Rows
+			b := o.addTo(evaluation)
 			if visit != nil {
 				visit(b)
 			}
@@ -167,24 +144,11 @@ func (s *Scorer) newInference(source batchSource) func(context.Context, *scoredB
 		if err := load(ctx, b); err != nil {
 			return err
 		}
-		in := b.batch
-		outputs, err := s.Model.Infer(workspace, s.Params, in)
+		outputs, err := s.Model.Infer(workspace, s.Params, b.batch)
 		if rejected, ok := errors.AsType[*model.RecordError](err); ok {
 			rejected.Record += b.first
 		}
-		outputs = append(b.output.Outputs[:0], outputs...)
-		b.output = outputBatch{Rows: in.Rows, Labels: in.Labels, Targets: in.Targets, Weights: in.Weights, Groups: in.Groups, Outputs: outputs}
-		if group, _ := s.Model.RankedWithin(); group >= 0 {
-			b.output.Categories, b.output.Bags = in.Categories, in.Bags
-		}
-		if b.isUnknown != nil {
-			b.output.Values = len(in.Categories)
-			for _, index := range in.Categories {
-				if b.isUnknown[index] {
-					b.output.Unknown++
-				}
-			}
-		}
+		b.output.set(s.Model, b.batch, outputs, b.isUnknown)
 		return err
 	}
 }

@@ -190,7 +190,7 @@ func TestScoresDependNeitherOnBlocksNorOnThreads(t *testing.T) {
 					}
 					all = append(all, outputs)
 				}
-				run(operator.Evaluate, workflow.EvaluateConfig{Model: trained, Data: c.test, Importance: &test.importance})
+				run(operator.Evaluate, workflow.EvaluateConfig{Model: trained, Data: c.test, Importance: &test.importance, Slices: []string{"C18"}})
 				run(operator.Compare, workflow.CompareConfig{Model: trained, Against: &baseline, Data: c.test, Confidence: 0.95})
 				return all
 			}

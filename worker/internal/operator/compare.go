@@ -108,7 +108,7 @@ type scoredModel struct {
 func scoreForComparison(
 	ctx context.Context, step Step, config *workflow.CompareConfig, trained model.Trained, candidate *scoredModel,
 ) (*scoredModel, error) {
-	s, data, release, err := openLabel(ctx, step, trained, config.Data, config.Label, inSequence)
+	s, data, release, err := openLabel(ctx, step, trained, config.Data, config.Label)
 	if err != nil {
 		return nil, err
 	}

@@ -52,7 +52,7 @@ func runEvaluate(ctx context.Context, step Step, config workflow.EvaluateConfig)
 
 // evaluatePredictions is runEvaluate for a model that predicts a label.
 func evaluatePredictions(ctx context.Context, step Step, config workflow.EvaluateConfig, categories []model.Category) (map[string]any, error) {
-	s, data, release, err := openLabel(ctx, step, config.Model, config.Data, config.Label, accessFor(categories))
+	s, data, release, err := openLabel(ctx, step, config.Model, config.Data, config.Label)
 	if err != nil {
 		return nil, err
 	}
@@ -60,6 +60,9 @@ func evaluatePredictions(ctx context.Context, step Step, config workflow.Evaluat
 	records := s.numRecords() - s.unlabeled
 	s.collect(data)
 	if err := cmp.Or(s.request(config.Metrics), s.choosePositive(config.Positive)); err != nil {
+		return nil, err
+	}
+	if err := s.findSlices(ctx, step, data, categories); err != nil {
 		return nil, err
 	}
 	evaluation := s.Model.NewEvaluation()
@@ -104,9 +107,7 @@ func evaluatePredictions(ctx context.Context, step Step, config workflow.Evaluat
 				"check its values and its label", 100*d.Share, records, d.Metric, d.Without, outputs[d.Metric])))
 	}
 	if len(categories) > 0 {
-		if outputs["slices"], err = s.scoreSlices(ctx, data, categories); err != nil {
-			return nil, DataError(fmt.Errorf("slices: %w", err))
-		}
+		outputs["slices"] = s.scoreSlices()
 	}
 	if labels, err := s.scoreLabels(ctx, step, outputs); err != nil {
 		return nil, err

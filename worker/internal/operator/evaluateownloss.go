@@ -3,7 +3,6 @@ package operator
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow"
@@ -18,11 +17,14 @@ func evaluateOwnLoss(ctx context.Context, step Step, config workflow.EvaluateCon
 		config.Data.Schema.Weight != "" {
 		return nil, Permanent(errors.New("'metrics', 'importance', 'positive', 'label' and 'weight' do not apply to a model without a label; remove them"))
 	}
-	s, data, release, err := openNative(ctx, step, config.Model, config.Data, accessFor(slices))
+	s, data, release, err := openNative(ctx, step, config.Model, config.Data)
 	if err != nil {
 		return nil, err
 	}
 	defer release()
+	if err := s.findSlices(ctx, step, data, slices); err != nil {
+		return nil, err
+	}
 	evaluation := s.Model.NewEvaluation()
 	if err := s.evaluateDataset(ctx, evaluation, data, nil); err != nil {
 		return nil, err
@@ -36,9 +38,7 @@ func evaluateOwnLoss(ctx context.Context, step Step, config workflow.EvaluateCon
 	outputs := metricsOf(evaluation, s.numRecords())
 	outputs["tokens"], outputs["model_digest"] = evaluation.Tokens(), config.Model.Digest
 	if len(slices) > 0 {
-		if outputs["slices"], err = s.scoreSlices(ctx, data, slices); err != nil {
-			return nil, DataError(fmt.Errorf("slices: %w", err))
-		}
+		outputs["slices"] = s.scoreSlices()
 	}
 	return outputs, nil
 }

@@ -13,21 +13,13 @@ import (
 	"github.com/weir-ml/weir/model/sparse"
 )
 
-// recordAccess specifies how a step reads the records that it scores.
-type recordAccess int
-
-const (
-	inSequence recordAccess = iota
-	atRandom                // requires Scorer.Table
-)
-
 var errNoRecords = errors.New("the dataset has no records; a split with 'holdout: 0' has no test set, so increase 'holdout' or set 'test'")
 
 // openScorer loads a model and the records to score it on. It returns the dataset with the model's schema, because
 // records must be encoded as in training. Callers must take the label and the classes from that schema, since an
 // imported model has none of its own. The caller must call release.
 func openScorer(
-	ctx context.Context, step Step, trained model.Trained, from dataloader.Dataset, access recordAccess,
+	ctx context.Context, step Step, trained model.Trained, from dataloader.Dataset,
 ) (s *Scorer, data dataloader.Dataset, release func(), err error) {
 	if trained.Spec.Catalog != nil {
 		return nil, data, nil, Permanent(errCatalogModel)
@@ -39,12 +31,12 @@ func openScorer(
 	if trained.IsImported() {
 		return openReplay(ctx, step, trained, from)
 	}
-	return openNative(ctx, step, trained, from, access)
+	return openNative(ctx, step, trained, from)
 }
 
 // openNative implements openScorer for a model that Weir has trained. A model that returns its own loss gets no Predictor.
 func openNative(
-	ctx context.Context, step Step, trained model.Trained, from dataloader.Dataset, access recordAccess,
+	ctx context.Context, step Step, trained model.Trained, from dataloader.Dataset,
 ) (s *Scorer, data dataloader.Dataset, release func(), err error) {
 	b, m, err := readTrained(ctx, step, trained)
 	if err != nil {
@@ -57,7 +49,7 @@ func openNative(
 	data = from.WithSchema(trained.Schema)
 	s = &Scorer{Model: m.ForData(data.Schema), Params: b.Parameters, Network: b.Network, open: step.files().Of(data)}
 	s.threads, s.workers = scoreThreads(b, m), step.workers
-	releaseRecords, err := s.openRecords(ctx, step, data, b, access)
+	releaseRecords, err := s.openRecords(ctx, step, data, b)
 	if err != nil {
 		stop()
 		return nil, data, nil, err
@@ -78,13 +70,11 @@ func openNative(
 }
 
 // openRecords sets s.blocks if possible, and otherwise s.Table and its embedding rows.
-func (s *Scorer) openRecords(ctx context.Context, step Step, data dataloader.Dataset, b *model.Bundle, access recordAccess) (release func(), err error) {
-	if access == inSequence {
-		if s.blocks, err = openBlockBatches(ctx, step, data, b, s.Model, s.threads); err != nil {
-			return nil, err
-		} else if s.blocks != nil {
-			return s.blocks.Close, nil
-		}
+func (s *Scorer) openRecords(ctx context.Context, step Step, data dataloader.Dataset, b *model.Bundle) (release func(), err error) {
+	if s.blocks, err = openBlockBatches(ctx, step, data, b, s.Model, s.threads); err != nil {
+		return nil, err
+	} else if s.blocks != nil {
+		return s.blocks.Close, nil
 	}
 	var releaseTable func()
 	if s.Table, releaseTable, err = OpenTable(ctx, step, data); err != nil {
@@ -131,6 +121,7 @@ type Scorer struct {
 	// replayed has the predictions that openReplay passes to the network, before they lose precision.
 	replayed  []float64
 	collected *evaluation.Records // see collect
+	slices    []*dataSlice        // see findSlices
 	// ownClasses has the class of each replayed prediction if some are not the most probable one, and is nil otherwise.
 	ownClasses []int32
 	// categorical counts the categorical values of the replayed predictions, and unknown counts those that the model
@@ -154,20 +145,11 @@ func (s *Scorer) source() batchSource {
 	if s.blocks != nil {
 		return s.blocks
 	}
-	return tableBatches{scorer: s}
+	return tableBatches{s}
 }
 
 // numRecords returns the number of all records.
 func (s *Scorer) numRecords() int { return s.source().Records() }
-
-// score evaluates some records of the table, and returns their metrics and their count.
-func (s *Scorer) score(ctx context.Context, records []int) (map[string]any, error) {
-	evaluation := s.Model.NewEvaluation()
-	if err := s.newPass(evaluation, tableBatches{s, records}, 1, nil).run(ctx, nil); err != nil {
-		return nil, err
-	}
-	return metricsOf(evaluation, len(records)), nil
-}
 
 func metricsOf(evaluation *model.Evaluation, records int) map[string]any {
 	metrics := map[string]any{"records": records}
@@ -192,7 +174,7 @@ func (s *Scorer) evaluateAll(ctx context.Context, evaluation *model.Evaluation, 
 
 // evaluateDataset adds the records of data to an evaluation, on all workers of the step. Its errors name the record.
 func (s *Scorer) evaluateDataset(ctx context.Context, evaluation *model.Evaluation, data dataloader.Dataset, visit func(model.Batch)) error {
-	p := s.newPass(evaluation, s.source(), s.workers.size(), visit)
+	p := s.newPass(evaluation, s.workers.size(), visit)
 	compute := p.compute
 	p.compute = func(ctx context.Context, segment int, isWanted func(int) bool, emit func(*outputBatch) error) (int, error) {
 		batches, err := compute(ctx, segment, isWanted, emit)
@@ -231,7 +213,7 @@ func atRecord(ctx context.Context, open dataloader.Opener, data dataloader.Datas
 
 // Evaluate adds all records to an evaluation.
 func (s *Scorer) Evaluate(ctx context.Context, evaluation *model.Evaluation) error {
-	return s.newPass(evaluation, s.source(), 1, nil).run(ctx, nil)
+	return s.newPass(evaluation, 1, nil).run(ctx, nil)
 }
 
 // Batches returns the records of the table for model.Model.Select. It returns nil for a model with a catalog, whose towers

@@ -3,6 +3,7 @@ package operator
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -17,42 +18,59 @@ const maxSliceValues = 20
 type dataSlice struct {
 	value   string // the lexically first of its spellings
 	records []int  // ascending
+
+	category   model.Category
+	evaluation *model.Evaluation
+	// next indexes the first record that the pass has not reached. pending has those before it that fill no batch yet.
+	next    int
+	pending outputBatch
 }
 
-// accessFor returns the access that scoreSlices needs for the given categories.
-func accessFor(categories []model.Category) recordAccess {
-	if len(categories) > 0 {
-		return atRandom
+// findSlices makes the next pass of s score each value of the given categories too.
+func (s *Scorer) findSlices(ctx context.Context, step Step, data dataloader.Dataset, categories []model.Category) error {
+	if !step.workers.isFirst() {
+		return nil
 	}
-	return inSequence
-}
-
-// scoreSlices returns the metrics for each value of the given categories.
-func (s *Scorer) scoreSlices(ctx context.Context, data dataloader.Dataset, categories []model.Category) ([]map[string]any, error) {
-	var scores []map[string]any
 	for _, category := range categories {
 		parts, err := sliceBy(ctx, s.open, data, category)
 		if err != nil {
-			return nil, err
+			return DataError(fmt.Errorf("slices: %w", err))
 		}
 		for _, p := range parts {
-			metrics, err := s.score(ctx, p.records)
-			if err != nil {
-				return nil, err
-			}
-			if s.ownClasses != nil || (s.Predictor != nil && s.Predictor.Info().Decision != nil) {
-				delete(metrics, model.Accuracy) // Only the collected classes follow the threshold.
-			}
-			if s.collected != nil {
-				selected := s.collected.Select(p.records)
-				s.correctCalibration(metrics, selected)
-				mergeMetrics(metrics, selected.Metrics())
-			}
-			metrics["slice"], metrics["value"] = category.String(), p.value
-			scores = append(scores, metrics)
+			p.category, p.evaluation = category, s.Model.NewEvaluation()
+			s.slices = append(s.slices, &p)
 		}
 	}
-	return scores, nil
+	return nil
+}
+
+// add takes the slice's records from a batch that starts at the given record. They are evaluated in batches of the given size.
+func (p *dataSlice) add(b *outputBatch, first, size int) {
+	for ; p.next < len(p.records) && p.records[p.next] < first+b.Rows; p.next++ {
+		p.pending.appendRecord(b, p.records[p.next]-first)
+		if p.pending.Rows == size || p.next == len(p.records)-1 {
+			p.pending.addTo(p.evaluation)
+			p.pending = outputBatch{}
+		}
+	}
+}
+
+// scoreSlices returns the metrics of each slice, after the pass.
+func (s *Scorer) scoreSlices() (scores []map[string]any) {
+	for _, p := range s.slices {
+		metrics := metricsOf(p.evaluation, len(p.records))
+		if s.ownClasses != nil || (s.Predictor != nil && s.Predictor.Info().Decision != nil) {
+			delete(metrics, model.Accuracy) // Only the collected classes follow the threshold.
+		}
+		if s.collected != nil {
+			selected := s.collected.Select(p.records)
+			s.correctCalibration(metrics, selected)
+			mergeMetrics(metrics, selected.Metrics())
+		}
+		metrics["slice"], metrics["value"] = p.category.String(), p.value
+		scores = append(scores, metrics)
+	}
+	return scores
 }
 
 // sliceBy groups the records of a dataset by the values of a category. It returns at most maxSliceValues slices,

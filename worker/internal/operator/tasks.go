@@ -15,9 +15,9 @@ import (
 // The scorer and the dataset's schema then describe a model with only that label, and records that lack the label have the
 // weight 0.
 func openLabel(
-	ctx context.Context, step Step, trained model.Trained, from dataloader.Dataset, name string, access recordAccess,
+	ctx context.Context, step Step, trained model.Trained, from dataloader.Dataset, name string,
 ) (s *Scorer, data dataloader.Dataset, release func(), err error) {
-	if s, data, release, err = openScorer(ctx, step, trained, from, access); err != nil {
+	if s, data, release, err = openScorer(ctx, step, trained, from); err != nil {
 		return nil, data, nil, err
 	}
 	if s, data, err = s.forLabel(data, name); err != nil {

@@ -21,7 +21,7 @@ func runThreshold(ctx context.Context, step Step, config workflow.ThresholdConfi
 		return nil, Permanent(errors.New("a decision threshold needs a model with one label, but this one has several; " +
 			"apply thresholds to its outputs in the client"))
 	}
-	s, data, release, err := openScorer(ctx, step, config.Model, config.Data, inSequence)
+	s, data, release, err := openScorer(ctx, step, config.Model, config.Data)
 	if err != nil {
 		return nil, err
 	}

@@ -82,9 +82,11 @@ func (w *workers) addPass() {
 	}
 }
 
+func (w *workers) isFirst() bool { return w == nil || w.index == 0 }
+
 // dismiss returns nil in the first worker. In the others, it waits until they are stopped.
 func (w *workers) dismiss(ctx context.Context) error {
-	if w == nil || w.index == 0 {
+	if w.isFirst() {
 		return nil
 	}
 	<-ctx.Done()
