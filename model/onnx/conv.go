@@ -102,7 +102,8 @@ func (t *tracer) images(x *plan.Array) *plan.Array {
 // channelsFirst is the inverse of images for an input of the given rank. The channels stay adjacent in memory.
 func (t *tracer) channelsFirst(x *plan.Array, rank int) *plan.Array {
 	x = t.Transpose(x, []int{0, 3, 1, 2})
-	if shape := x.Shape(); rank == 3 {
+	if rank == 3 {
+		shape := x.Shape()
 		return t.Reshape(x, []int{shape[0], shape[1], shape[3]})
 	}
 	return x
@@ -176,13 +177,9 @@ func lowerPool(n *node) lowering {
 		w := n.window(n.ints("kernel_shape"), image)
 		x = t.padded(x, &w, fill)
 		for i := range 2 { // A window is a column of rows.
-			var pooled *plan.Array
-			for k := range w.Size[i] {
-				if next := t.Slice(x, 1+i, k*w.Dilation[i], w.Out[i], w.Stride[i]); k == 0 {
-					pooled = next
-				} else {
-					pooled = t.Combine(op, pooled, next)
-				}
+			pooled := t.Slice(x, 1+i, 0, w.Out[i], w.Stride[i])
+			for k := 1; k < w.Size[i]; k++ {
+				pooled = t.Combine(op, pooled, t.Slice(x, 1+i, k*w.Dilation[i], w.Out[i], w.Stride[i]))
 			}
 			x = pooled
 		}

@@ -166,7 +166,8 @@ func (g *generated) linear(x term, units int) term {
 }
 
 func (g *generated) perhapsNormalized(x term) term {
-	if n := x.shape[0]; g.IntN(2) == 0 {
+	if g.IntN(2) == 0 {
+		n := x.shape[0]
 		x.name = g.node("BatchNormalization", nil, x.name, g.weights(1, 0, n), g.weights(1, 0, n), g.weights(1, 0, n), g.weights(0.5, 1, n))
 	}
 	return x

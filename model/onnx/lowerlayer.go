@@ -87,7 +87,7 @@ func (n *node) producer() *node {
 	for _, s := range slices.Backward(n.graph.steps) {
 		if !slices.Contains(s.GetOutput(), input) {
 			continue
-		} else if op := s.GetOpType(); op != "Identity" && op != "Dropout" || n.builder.uses[input] > 1 {
+		} else if op := s.GetOpType(); (op != "Identity" && op != "Dropout") || n.builder.uses[input] > 1 {
 			return &s.node
 		}
 		input = s.GetInput()[0]

@@ -92,7 +92,8 @@ func (t *tracer) hardSigmoid(x *plan.Array, alpha, beta float32) *plan.Array {
 func lowerUnary(n *node) lowering {
 	f := unaryFunctionOf(n.GetOpType())(n)
 	return onFloats(func(t *tracer, in []*plan.Array) *plan.Array {
-		switch x := in[0]; n.GetOpType() {
+		x := in[0]
+		switch n.GetOpType() {
 		case "Neg":
 			return t.with(kernel.Times, x, -1)
 		case "Abs":

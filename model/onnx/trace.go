@@ -91,11 +91,12 @@ func (t *tracer) floats(v *value) *plan.Array {
 // array returns the array of a value that fits one.
 func (t *tracer) array(v *value) *plan.Array {
 	asFloats := func(x tensor.Tensor) []float32 { return values[float32](cast(x, tensor.Float32)) }
-	switch get := v.get; {
+	switch {
 	case v.array != nil:
 	case v.known != nil:
 		v.array = plan.Constant(v.shape, asFloats(v.known))
 	default:
+		get := v.get
 		v.array = t.Bind(v.shape, false, func(f *plan.Frame) []float32 { return asFloats(get(executionOf(f))) })
 	}
 	return v.array

@@ -84,7 +84,8 @@ type batchRange struct {
 
 // eachBatch runs inOrder on some batches of a source.
 func eachBatch(
-	ctx context.Context, source batchSource, r batchRange, threads int, newWorker func() func(context.Context, *scoredBatch) error, consume func(*scoredBatch) error,
+	ctx context.Context, source batchSource, r batchRange, threads int,
+	newWorker func() func(context.Context, *scoredBatch) error, consume func(*scoredBatch) error,
 ) error {
 	free := sync.Pool{New: func() any { return new(scoredBatch) }}
 	produce := func(_ context.Context, send func(*scoredBatch) error) error {

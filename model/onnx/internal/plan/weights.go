@@ -57,7 +57,8 @@ func Pack(m Matrix) *Weights {
 	}
 	for i := range w.panels {
 		p := &w.panels[i]
-		if inStrip := p.column % kernel.StripWidth; p.column < w.inStrips {
+		if p.column < w.inStrips {
+			inStrip := p.column % kernel.StripWidth
 			p.offset, p.stride = (p.column-inStrip)*rows+inStrip, kernel.StripWidth
 		} else if !w.isDepthwise() {
 			p.offset, p.stride = p.column*rows, p.width
