@@ -162,7 +162,8 @@ func (m *Manifest) Source(ctx context.Context, store blob.Store, t TablePart) So
 			}})
 			return rows, err
 		}
-		for rows, err := range readahead.InOrder(ctx, len(t.Chunks), readahead.AtMost(chunkBytes), read) {
+		size := func(i int) int64 { return int64(t.Chunks[i].Bytes) }
+		for rows, err := range readahead.InOrder(ctx, len(t.Chunks), size, read) {
 			if err != nil {
 				yield(nil, fmt.Errorf("checkpoint: %s: %w", m.Key(), err))
 				return

@@ -54,6 +54,9 @@ type Writer struct {
 	baseMu sync.Mutex // guards base; held while loading it
 	base   *base
 
+	anchorMu sync.Mutex // guards anchored; held while writing an anchor
+	anchored string     // the key of the latest checkpoint that has written the anchor
+
 	mu          sync.Mutex                   // guards compression and its values
 	compression map[string]*compressionStats // by kind of data
 }
@@ -195,13 +198,23 @@ type partWriter struct {
 	ctx      context.Context  // the group's context
 }
 
-// anchor records that the job uses its table directory, if it does.
+// anchor records that the job uses its table directory, if it does. The parts of a checkpoint share one write. The next
+// checkpoint repeats it, because the anchor is deleted with the job's checkpoints.
 func (p *partWriter) anchor(part Part) error {
-	for _, table := range part.Tables {
-		if table.Dir != "" {
-			return p.retry(p.ctx, func() error { return tablestore.Dir(table.Dir).Anchor(p.ctx, p.store) })
-		}
+	i := slices.IndexFunc(part.Tables, func(t TablePart) bool { return t.Dir != "" })
+	if i < 0 {
+		return nil
 	}
+	p.anchorMu.Lock()
+	defer p.anchorMu.Unlock()
+	key := Key(p.training, part.Version, part.Lineage)
+	if p.anchored == key {
+		return nil
+	}
+	if err := p.retry(p.ctx, func() error { return tablestore.Dir(part.Tables[i].Dir).Anchor(p.ctx, p.store) }); err != nil {
+		return err
+	}
+	p.anchored = key
 	return nil
 }
 
