@@ -57,8 +57,8 @@ func ReadLarge(ctx context.Context, store blob.Store, manifest *checkpoint.Manif
 		readers = append(readers, &rowdisk.Copy{
 			Rows: NumRows(manifest, i), Dimension: table.Dimension,
 			Source: func(ctx context.Context) rowdisk.Source { return tables.source(ctx, i) },
-			Unverified: func(ctx context.Context) rowdisk.Source {
-				return tableRows(ctx, store, manifest, i, table.Dimension, nil)
+			Unverified: func(ctx context.Context, keys rowfile.Span) rowdisk.Source {
+				return tableRows(ctx, store, manifest, i, table.Dimension, keys, nil)
 			},
 		})
 	}
@@ -97,7 +97,7 @@ func (t *streamedTables) stream(ctx context.Context, table int, visit func(*spar
 	dimension := t.model.Tables()[table].Dimension
 	shares := make([]sparse.Digest, runtime.GOMAXPROCS(0)) // by thread
 	var hashing sync.WaitGroup
-	for rows, err := range tableRows(ctx, t.store, t.manifest, table, dimension, nil) {
+	for rows, err := range tableRows(ctx, t.store, t.manifest, table, dimension, rowfile.AllKeys, nil) {
 		if err != nil {
 			return nil, err
 		}
@@ -150,16 +150,23 @@ func CopyRowFiles(store blob.Store, dir string, t *rowfile.Table) *rowdisk.Copy 
 	return &rowdisk.Copy{
 		Rows: t.Rows(), Dimension: t.Dimension,
 		Source: func(ctx context.Context) rowdisk.Source { return StreamRowFiles(ctx, store, dir, t, 0, 1) },
+		Unverified: func(ctx context.Context, keys rowfile.Span) rowdisk.Source {
+			return streamSpan(ctx, store, dir, t, keys)
+		},
 	}
 }
 
 // StreamRowFiles streams those row files of the bundle in dir whose keys overlap a partition. It holds one at a time.
 func StreamRowFiles(ctx context.Context, store blob.Store, dir string, t *rowfile.Table, partition, partitions int) rowdisk.Source {
+	return streamSpan(ctx, store, dir, t, rowfile.Span{First: partition, End: partition + 1, Count: partitions})
+}
+
+func streamSpan(ctx context.Context, store blob.Store, dir string, t *rowfile.Table, keys rowfile.Span) rowdisk.Source {
 	return func(yield func(*sparse.Rows, error) bool) {
 		var piece sparse.Rows
 		files, size := len(t.Files), max(checkpoint.ChunkRows(t.Dimension), 1)
 		stack := NewStackReader(store, t.Stack(dir), files)
-		for i := partition * files / partitions; i < files && i*partitions < (partition+1)*files; i++ {
+		for i, end := keys.Overlap(files); i < end; i++ {
 			var f *rowfile.File
 			pieces, err := stack.Read(ctx, i)
 			if err == nil {

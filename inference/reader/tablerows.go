@@ -9,6 +9,7 @@ import (
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/wait/readahead"
+	"github.com/weir-ml/weir/model/rowfile"
 	"github.com/weir-ml/weir/model/rowfile/rowdisk"
 	"github.com/weir-ml/weir/model/sparse"
 )
@@ -23,7 +24,7 @@ const (
 
 // InheritsRows reports whether a table has chunks that an earlier job has written (H9).
 func InheritsRows(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, table int) (bool, error) {
-	for part, err := range tableParts(ctx, store, manifest, table) {
+	for part, err := range tableParts(ctx, store, manifest, table, rowfile.AllKeys) {
 		if err != nil {
 			return false, err
 		}
@@ -34,21 +35,23 @@ func InheritsRows(ctx context.Context, store blob.Store, manifest *checkpoint.Ma
 	return false, nil
 }
 
-// WrittenRows streams the rows of a table that are not in such chunks. Each chunk is verified, but the model digest is not.
-func WrittenRows(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, table, dimension int) rowdisk.Source {
-	return tableRows(ctx, store, manifest, table, dimension, isInherited)
+// WrittenRows streams the rows that are not in such chunks, of the partitions that overlap a span. Each chunk is verified, but
+// the model digest is not.
+func WrittenRows(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, table, dimension int, keys rowfile.Span) rowdisk.Source {
+	return tableRows(ctx, store, manifest, table, dimension, keys, isInherited)
 }
 
 func isInherited(part checkpoint.TablePart, chunk checkpoint.Chunk) bool {
 	return chunk.Dir != "" && chunk.Dir != part.Dir
 }
 
-// tableParts iterates over the partitions of a table.
-func tableParts(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, table int) iter.Seq2[checkpoint.TablePart, error] {
+// tableParts iterates over the partitions of a table that overlap a span.
+func tableParts(ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, table int, keys rowfile.Span) iter.Seq2[checkpoint.TablePart, error] {
 	return func(yield func(checkpoint.TablePart, error) bool) {
+		start, end := keys.Overlap(len(manifest.Parts))
 		// A batch ends before it is used, so that it leaves the budget of readahead to the chunks.
-		for first := 0; first < len(manifest.Parts); first += batchLists {
-			parts := make([]checkpoint.TablePart, min(batchLists, len(manifest.Parts)-first))
+		for first := start; first < end; first += batchLists {
+			parts := make([]checkpoint.TablePart, min(batchLists, end-first))
 			err := readahead.Each(ctx, len(parts), readahead.AtMost(0), func(ctx context.Context, i int) (err error) {
 				parts[i], err = manifest.Table(ctx, store, table, first+i)
 				return err
@@ -62,9 +65,10 @@ func tableParts(ctx context.Context, store blob.Store, manifest *checkpoint.Mani
 	}
 }
 
-// tableRows streams a table, without the chunks for which skip is true. skip may be nil.
+// tableRows streams the partitions of a table that overlap a span, without the chunks for which skip is true. skip may be nil.
 func tableRows(
-	ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, table, dimension int, skip func(checkpoint.TablePart, checkpoint.Chunk) bool,
+	ctx context.Context, store blob.Store, manifest *checkpoint.Manifest, table, dimension int, keys rowfile.Span,
+	skip func(checkpoint.TablePart, checkpoint.Chunk) bool,
 ) rowdisk.Source {
 	return func(yield func(*sparse.Rows, error) bool) {
 		var batch checkpoint.TablePart
@@ -77,7 +81,7 @@ func tableRows(
 			batch.Chunks = nil
 			return true
 		}
-		for part, err := range tableParts(ctx, store, manifest, table) {
+		for part, err := range tableParts(ctx, store, manifest, table, keys) {
 			if err == nil {
 				err = checkWidth(manifest, part, dimension)
 			}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/weir-ml/weir/checkpoint"
 	"github.com/weir-ml/weir/internal/blob"
+	"github.com/weir-ml/weir/model/rowfile"
 	"github.com/weir-ml/weir/model/sparse"
 )
 
@@ -42,7 +43,7 @@ func TestSmallPartitionsShareTheRequestsInFlight(t *testing.T) {
 			manifest.Parts = append(manifest.Parts, part)
 		}
 		start, next := time.Now(), uint64(0)
-		for rows, err := range tableRows(t.Context(), distantStore{store}, manifest, 0, 1, nil) {
+		for rows, err := range tableRows(t.Context(), distantStore{store}, manifest, 0, 1, rowfile.AllKeys, nil) {
 			if err != nil || rows.Keys[0] != next {
 				t.Fatalf("got %v and the error %v, want the key %d", rows, err, next)
 			}

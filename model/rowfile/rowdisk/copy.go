@@ -20,22 +20,22 @@ type Copy struct {
 	Source    func(context.Context) Source
 	Rows      int64
 	Dimension int
-	// Unverified is Source without its check of the rows' digest, for a caller of Sort that hashes them anyway. It may be nil.
-	Unverified func(context.Context) Source
+	// Unverified streams at least the rows of a span, for a caller of Sort. It need not check the rows' digest.
+	Unverified func(context.Context, rowfile.Span) Source
 	// Dir is the directory of scratch files. It defaults to os.TempDir.
 	Dir string
 
 	allocate sync.Once // creates expected
 
 	mu       sync.RWMutex // guards the following fields; lookups wait for it while the table is streamed
-	expected filter       // nil if all rows are kept; readers of mu may set bits atomically until mapped is set
+	expected Filter       // nil if all rows are kept; readers of mu may set bits atomically until mapped is set
 	mapped   *mapping     // nil before the first lookup
 }
 
 // mapping holds the files of a Copy. They are unmapped when it is no longer reachable.
 type mapping struct {
 	files rowfile.Set
-	holds filter // nil if it has all rows
+	holds Filter // nil if it has all rows
 }
 
 // Bytes returns the size of the table with float32 values.
@@ -52,7 +52,7 @@ func (c *Copy) expect(keys []uint64, filterWords int64) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		if c.mapped == nil {
-			c.expected = make(filter, min(filterWords+1, maxFilterWords))
+			c.expected = make(Filter, min(filterWords+1, maxFilterWords))
 		}
 	})
 	c.mu.RLock()
@@ -99,60 +99,42 @@ func (c *Copy) mappingFor(ctx context.Context, keys []uint64) (*mapping, error) 
 	return c.mapped, nil
 }
 
-// Sort divides the table into rowfile.NumFiles files, and passes each to emit, which may use emitBytes of memory. The calls
-// are concurrent and unordered, but may wait for that of file 0. Sort keeps the rows that a first lookup would keep, so that
-// lookups do not stream the table again. The caller must verify the files before it looks up a row.
-func (c *Copy) Sort(ctx context.Context, emitBytes int64, emit Emit) error {
-	source := c.Unverified
-	if source == nil {
-		source = c.Source
-	}
-	return c.SortChanged(ctx, source(ctx), emitBytes, func(ctx context.Context, i int, content []byte) ([]byte, error) {
-		return content, emit(ctx, i, content)
-	})
+// Sort passes the files of a span to emit, which may use emitBytes of memory. span.Count is the table's rowfile.NumFiles, and
+// rows may also have keys of other files. The calls are concurrent and unordered, but may wait for that of the span's first file.
+func (c *Copy) Sort(ctx context.Context, rows Source, span rowfile.Span, emitBytes int64, emit Emit) error {
+	s := c.sorter(emit)
+	s.threads = min(fitting(threadBytes+emitBytes), mostFiles())
+	return s.sort(ctx, rows, span.First, span.End)
 }
 
-// SortChanged is Sort for a caller that has the other rows of each file. It sorts only the changed rows, and complete returns
-// the whole file. If those files turn out to be wrong, the caller must call Forget.
-func (c *Copy) SortChanged(
-	ctx context.Context, changed Source, emitBytes int64, complete func(ctx context.Context, i int, content []byte) ([]byte, error),
-) error {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	sort := func(emit Emit) error {
-		s := c.sorter(emit)
-		// With two files per CPU, one is sorted while the other waits for the store.
-		s.threads = min(fitting(threadBytes+emitBytes), 2*runtime.GOMAXPROCS(0))
-		return s.sort(ctx, changed, 0, s.files)
-	}
+// mostFiles is the number of files that Sort needs at a time. With two per CPU, one is sorted while the other waits for the store.
+func mostFiles() int { return 2 * runtime.GOMAXPROCS(0) }
+
+// SortLimit returns the GOMEMLIMIT at which Sort uses all CPUs for a span of that many files.
+func SortLimit(files int, emitBytes int64) int64 {
+	return 2 * int64(min(files, mostFiles())) * (threadBytes + emitBytes)
+}
+
+// Wanted returns the filter of the rows that the next lookup would stream the table for.
+func (c *Copy) Wanted() Filter {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
 	if c.mapped != nil {
-		return sort(func(ctx context.Context, i int, content []byte) error {
-			_, err := complete(ctx, i, content)
-			return err
-		})
+		return make(Filter, 1)
 	}
-	var err error
-	c.mapped, err = c.mapFiles(func(keep func(int, []byte) error) error {
-		return sort(func(ctx context.Context, i int, content []byte) error {
-			whole, err := complete(ctx, i, content)
-			if err != nil {
-				return err
-			}
-			kept, err := c.expected.applyToFile(whole, c.Dimension)
-			if err != nil {
-				return err
-			}
-			return keep(i, kept)
-		})
-	})
-	return err
+	return slices.Clone(c.expected)
 }
 
-// Forget drops the rows that the Copy keeps. The expectations remain.
-func (c *Copy) Forget() {
+// Keep saves the first lookup from streaming the table. write must pass each file to keep, possibly concurrently, with its
+// verified rows that pass the filter. After a lookup, Keep does nothing.
+func (c *Copy) Keep(filter Filter, write func(keep func(i int, content []byte) error) error) (err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.mapped = nil
+	if c.mapped == nil {
+		c.expected = filter
+		c.mapped, err = c.mapFiles(write)
+	}
+	return err
 }
 
 // load streams the table, and sorts only the expected rows.
@@ -204,23 +186,23 @@ func (c *Copy) mapFiles(write func(keep func(i int, content []byte) error) error
 	return m, nil
 }
 
-// filter is a Bloom filter whose three bits for a key are in one word. Keys are hashes, so it does not hash them again.
-type filter []uint64
+// Filter is a Bloom filter whose three bits for a key are in one word. Keys are hashes, so it does not hash them again.
+type Filter []uint64
 
 // maxFilterWords limits a filter to 16 MiB. With 10 million keys, such a filter has about 1% false positives.
 const maxFilterWords = 2 << 20
 
-func (f filter) locate(key uint64) (word *uint64, mask uint64) {
+func (f Filter) locate(key uint64) (word *uint64, mask uint64) {
 	return &f[sparse.Partition(key, len(f))], 1<<(key&63) | 1<<(key>>6&63) | 1<<(key>>12&63)
 }
 
-func (f filter) lacks(key uint64) bool {
+func (f Filter) lacks(key uint64) bool {
 	word, mask := f.locate(key)
 	return *word&mask != mask
 }
 
-// applyToFile returns a row file with those rows of content that pass the filter. A nil filter passes all.
-func (f filter) applyToFile(content []byte, dimension int) ([]byte, error) {
+// ApplyToFile returns a row file with those rows of content that pass the filter. A nil filter passes all.
+func (f Filter) ApplyToFile(content []byte, dimension int) ([]byte, error) {
 	if f == nil {
 		return content, nil
 	}
@@ -241,7 +223,7 @@ func (f filter) applyToFile(content []byte, dimension int) ([]byte, error) {
 }
 
 // apply returns the rows that pass the filter. A nil filter passes all.
-func (f filter) apply(rows Source) Source {
+func (f Filter) apply(rows Source) Source {
 	if f == nil {
 		return rows
 	}

@@ -4,7 +4,6 @@ package rowdisk
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -13,6 +12,7 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
+	"sync"
 	"sync/atomic"
 
 	"golang.org/x/sync/errgroup"
@@ -31,7 +31,7 @@ const (
 	maxBuckets = 512
 	// blockValues is the number of values that a bucket buffers before it writes them.
 	blockValues = 8 << 10
-	// threadBytes is the most memory that one thread needs to sort a file.
+	// threadBytes is the most memory that one thread needs to sort a file, or to divide rows among the buckets.
 	threadBytes = 48 << 20
 )
 
@@ -87,7 +87,7 @@ type sorter struct {
 	content []byte
 }
 
-// sort emits the files [first, end), given all their rows.
+// sort emits the files [first, end), given all their rows. It ignores other rows.
 func (s *sorter) sort(ctx context.Context, rows Source, first, end int) error {
 	if end-first == 1 {
 		return s.sortFile(ctx, rows, first)
@@ -99,20 +99,8 @@ func (s *sorter) sort(ctx context.Context, rows Source, first, end int) error {
 			buckets[i].close()
 		}
 	}()
-	for piece, err := range rows {
-		if err = cmp.Or(err, context.Cause(ctx)); err != nil {
-			return err
-		}
-		for i, key := range piece.Keys {
-			b := &buckets[(sparse.Partition(key, s.files)-first)/span]
-			b.keys, b.values = append(b.keys, key), append(b.values, piece.Row(i)[:s.dimension]...)
-			b.numRows++
-			if len(b.values) >= blockValues {
-				if err := s.spill(b); err != nil {
-					return fmt.Errorf("sort the embedding table on disk: %w", err)
-				}
-			}
-		}
+	if err := s.divide(ctx, rows, division{first: first, end: end, span: span, buckets: buckets}); err != nil {
+		return err
 	}
 	var taken atomic.Int64
 	drain := func(ctx context.Context, s *sorter) error {
@@ -124,7 +112,7 @@ func (s *sorter) sort(ctx context.Context, rows Source, first, end int) error {
 			if err := context.Cause(ctx); err != nil {
 				return err
 			}
-			s.reserve(buckets[i].numRows / min(span, end-first-i*span))
+			s.reserve((buckets[i].spilled + len(buckets[i].last.Keys)) / min(span, end-first-i*span))
 			if err := s.sort(ctx, buckets[i].rows(s.dimension), first+i*span, min(first+(i+1)*span, end)); err != nil {
 				return err
 			}
@@ -160,7 +148,9 @@ func (s *sorter) sortFile(ctx context.Context, rows Source, file int) (err error
 			return err
 		}
 		for i, key := range piece.Keys {
-			s.keys, s.values, s.order = append(s.keys, key), append(s.values, piece.Row(i)[:d]...), append(s.order, uint32(len(s.order)))
+			if sparse.Partition(key, s.files) == file {
+				s.keys, s.values, s.order = append(s.keys, key), append(s.values, piece.Row(i)[:d]...), append(s.order, uint32(len(s.order)))
+			}
 		}
 	}
 	sparse.SortKeys(s.keys, s.order)
@@ -180,36 +170,22 @@ func (s *sorter) sortFile(ctx context.Context, rows Source, file int) (err error
 	return s.emit(ctx, file, s.content)
 }
 
-// bucket holds unsorted rows: the latest in memory, and the others in blocks on disk. A block is its length as uint64,
+// bucket holds unsorted rows: some in memory, and the others in blocks on disk. A block is its length as uint64,
 // followed by the output of Encode, so that spilling needs no more space than the result.
 type bucket struct {
-	keys    []uint64
-	values  []float32
-	file    *os.File // nil until the first block
-	blocks  int
-	numRows int
-}
+	last sparse.Rows
 
-// spill moves the rows that a bucket has in memory to its file.
-func (s *sorter) spill(b *bucket) (err error) {
-	if b.file == nil {
-		if b.file, err = Scratch(s.dir); err != nil {
-			return err
-		}
-	}
-	if s.content, err = rowfile.Append(sparse.Resize(s.content, 8), b.keys, b.values, nil, s.dimension); err != nil {
-		return err
-	}
-	binary.LittleEndian.PutUint64(s.content, uint64(len(s.content)-8))
-	b.keys, b.values, b.blocks = b.keys[:0], b.values[:0], b.blocks+1
-	_, err = b.file.Write(s.content)
-	return err
+	mu      sync.Mutex // guards the following fields while rows are divided
+	file    *os.File   // nil until the first block
+	bytes   int64
+	blocks  int
+	spilled int // rows
 }
 
 // rows streams the rows of the bucket. It may be called once.
 func (b *bucket) rows(dimension int) Source {
 	return func(yield func(*sparse.Rows, error) bool) {
-		piece := &sparse.Rows{Keys: b.keys, Width: dimension, Values: b.values}
+		piece := &sparse.Rows{Keys: b.last.Keys, Width: dimension, Values: b.last.Values}
 		if !yield(piece, nil) || b.file == nil {
 			return
 		}

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io/fs"
 	"math"
 	"math/rand/v2"
 	"runtime"
@@ -70,6 +71,46 @@ func TestFilesDependNeitherOnThreadsNorOnRepeatedRows(t *testing.T) {
 	}
 }
 
+func sortAll(t *testing.T, c *Copy, emit Emit) error {
+	files := rowfile.NumFiles(c.Rows, c.Dimension)
+	return c.Sort(t.Context(), c.Source(t.Context()), rowfile.Span{End: files, Count: files}, 0, emit)
+}
+
+func TestThreadsDivideTheRowsOfASpan(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(4))
+	const files, pieceRows = 7, 500
+	rows := randomRows(rand.New(rand.NewPCG(10, 0)), 60*pieceRows, 0x807fffff)
+	source := func(yield func(*sparse.Rows, error) bool) {
+		piece := &sparse.Rows{Width: rows.Width} // It is reused, as that of a checkpoint is.
+		for first := 0; first < len(rows.Keys); first += pieceRows {
+			piece.Keys = append(piece.Keys[:0], rows.Keys[first:][:pieceRows]...)
+			piece.Values = append(piece.Values[:0], rows.Values[first*rows.Width:][:pieceRows*rows.Width]...)
+			if !yield(piece, nil) {
+				return
+			}
+		}
+	}
+	for _, span := range [][2]int{{0, files}, {2, 5}, {3, 4}} {
+		contents := make([][]byte, files)
+		s := sorter{dir: t.TempDir(), dimension: dimension, files: files, fanOut: 2, threads: 4, emit: func(_ context.Context, i int, content []byte) error {
+			contents[i] = append(contents[i], content...)
+			return nil
+		}}
+		if err := s.sort(t.Context(), source, span[0], span[1]); err != nil {
+			t.Fatal(err)
+		}
+		for i, content := range contents {
+			if isInSpan := i >= span[0] && i < span[1]; isInSpan != bytes.Equal(content, referenceFile(t, rows, i, files)) {
+				t.Errorf("files %v: file %d has %d bytes, or other rows", span, i, len(content))
+			}
+		}
+	}
+	s := sorter{dir: t.TempDir() + "/missing", dimension: dimension, files: files, fanOut: 2, threads: 4}
+	if err := s.sort(t.Context(), source, 0, files); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("got %v, want the error of the disk", err)
+	}
+}
+
 func TestSortOfACopyServesLookups(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(4))
 	rows := randomRows(rand.New(rand.NewPCG(7, 0)), 2000, 0x7fffff)
@@ -82,13 +123,16 @@ func TestSortOfACopyServesLookups(t *testing.T) {
 		if expected < len(rows.Keys) {
 			c.ExpectOnly(rows.Keys[:expected])
 		}
-		if err := c.Sort(t.Context(), 0, func(context.Context, int, []byte) error { return full }); !errors.Is(err, full) {
+		if err := sortAll(t, c, func(context.Context, int, []byte) error { return full }); !errors.Is(err, full) {
 			t.Fatalf("got %v, want the error of emit", err)
 		}
-		contents := make([][]byte, rowfile.NumFiles(c.Rows, dimension))
-		if err := c.Sort(t.Context(), 0, func(_ context.Context, i int, content []byte) error {
-			contents[i] = slices.Clone(content)
-			return nil
+		contents, wanted := make([][]byte, rowfile.NumFiles(c.Rows, dimension)), c.Wanted()
+		if err := c.Keep(wanted, func(keep func(int, []byte) error) error {
+			return sortAll(t, c, func(_ context.Context, i int, content []byte) error {
+				contents[i] = slices.Clone(content)
+				kept, err := wanted.ApplyToFile(content, dimension)
+				return cmp.Or(err, keep(i, kept))
+			})
 		}); err != nil {
 			t.Fatal(err)
 		}
@@ -113,7 +157,7 @@ func TestSortContinuesWhileAFileIsStored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &Copy{Rows: 1 << 20, Dimension: dimension, Dir: t.TempDir(), Source: func(context.Context) Source { return sourceOf(rows) }}
 		start, files := time.Now(), rowfile.NumFiles(c.Rows, dimension)
-		err := c.Sort(t.Context(), 0, func(context.Context, int, []byte) error {
+		err := sortAll(t, c, func(context.Context, int, []byte) error {
 			time.Sleep(time.Second)
 			return nil
 		})
@@ -154,7 +198,7 @@ func TestSortAllocatesOnlyTheBuffersOfItsThreads(t *testing.T) {
 	c.ExpectOnly(nil)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
-	if err := c.Sort(t.Context(), 0, func(context.Context, int, []byte) error { return nil }); err != nil {
+	if err := sortAll(t, c, func(context.Context, int, []byte) error { return nil }); err != nil {
 		t.Fatal(err)
 	}
 	runtime.ReadMemStats(&after)

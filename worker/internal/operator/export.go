@@ -31,10 +31,13 @@ const dirDigits = 16
 
 // Export implements the "export" operator, which writes a trained model as a bundle to "models/<name>/<digest>/" in the
 // blob store. The coordinator registers the model version when the step succeeds.
-var Export = define("export", runExport)
+var Export = define("export", withWorkers(runExport))
 
 // runExport decodes the settings itself, because their type depends on the kind of model.
 func runExport(ctx context.Context, step Step, _ json.RawMessage) (map[string]any, error) {
+	if !step.workers.isFirst() {
+		return nil, writeShareOfTables(ctx, step)
+	}
 	settings, err := decodeSettings[importSettings](step)
 	if err = cmp.Or(err, checkModelName(settings.Name)); err != nil {
 		return nil, err
@@ -79,6 +82,9 @@ func exportTrained(ctx context.Context, step Step, trained model.Trained, name s
 	}
 	b, m, err := readTrained(ctx, step, trained)
 	if err != nil {
+		return nil, err
+	}
+	if err := requireSortMemory(step, trained, b, m); err != nil {
 		return nil, err
 	}
 	records, err := verifyExport(ctx, step, trained, *b, m)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"path"
 	"reflect"
@@ -35,6 +36,8 @@ type dailyJobs struct {
 	digest  sparse.Digest
 	chunks  []checkpoint.Chunk
 	rows    []*sparse.Rows // by chunk
+	// partitions may be set before the first job.
+	partitions int
 }
 
 func newDailyJobs(t testing.TB, factors int) *dailyJobs {
@@ -43,7 +46,7 @@ func newDailyJobs(t testing.TB, factors int) *dailyJobs {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { store.Close() })
-	d := &dailyJobs{t: t, store: store, r: rand.New(rand.NewPCG(1, 2)), trained: model.Trained{
+	d := &dailyJobs{t: t, store: store, partitions: 1, r: rand.New(rand.NewPCG(1, 2)), trained: model.Trained{
 		Spec: model.Spec{Factors: factors}, Schema: model.Schema{Categories: []string{"user"}, Label: "click", Classes: []string{"0", "1"}},
 	}}
 	if d.model, err = model.New(d.trained.Spec, d.trained.Schema); err != nil {
@@ -77,7 +80,12 @@ func (d *dailyJobs) train(added int, updated, removed float64) (changedBytes int
 		keys = append(keys, d.r.Uint64())
 	}
 	width := 2 * dimension // with the optimizer's state
-	for keys := range slices.Chunk(keys, checkpoint.ChunkRows(width)) {
+	var pieces [][]uint64
+	for p := range d.partitions {
+		own := slices.DeleteFunc(slices.Clone(keys), func(key uint64) bool { return sparse.Partition(key, d.partitions) != p })
+		pieces = slices.AppendSeq(pieces, slices.Chunk(own, checkpoint.ChunkRows(width)))
+	}
+	for _, keys := range pieces {
 		n := len(keys)
 		rows := &sparse.Rows{Keys: keys, Counts: make([]uint64, n), Used: make([]uint64, n), Width: width, Values: make([]float32, n*width)}
 		for i := range rows.Values {
@@ -95,37 +103,52 @@ func (d *dailyJobs) train(added int, updated, removed float64) (changedBytes int
 func (d *dailyJobs) commit(width int) {
 	d.trained.Version++
 	d.trained.Digest = d.model.Digest(make([]float32, d.model.NumParameters()), d.digest)
-	training, written := fmt.Sprintf("%d/train", d.trained.Version), d.rows[len(d.chunks):]
-	part, err := checkpoint.WritePart(d.t.Context(), d.store, checkpoint.State{Training: training, Version: d.trained.Version, Live: &checkpoint.Live{
-		Slots: 1, Values: d.model.NumParameters(),
-		Read: func(dst []float32, _, _ int) error {
-			clear(dst)
-			return nil
-		},
-		Tables: []checkpoint.LiveTable{{
-			Width: width, Pieces: len(written), Kept: d.chunks, Dir: "tables/team/" + training,
-			Read: func(piece int) (*sparse.Rows, error) { return written[piece], nil },
-		}},
-	}}, "")
-	if err != nil {
-		d.t.Fatal(err)
+	training := fmt.Sprintf("%d/train", d.trained.Version)
+	manifest := checkpoint.Manifest{Training: training, Version: d.trained.Version, ModelDigest: d.trained.Digest, Created: time.Unix(0, 0)}
+	var chunks []checkpoint.Chunk
+	var rows []*sparse.Rows
+	for p := range d.partitions {
+		table := checkpoint.LiveTable{Width: width, Dir: "tables/team/" + training}
+		for i, piece := range d.rows {
+			if sparse.Partition(piece.Keys[0], d.partitions) != p {
+				continue
+			}
+			rows = append(rows, piece)
+			if i < len(d.chunks) {
+				table.Kept = append(table.Kept, d.chunks[i])
+			} else {
+				table.Pieces++
+			}
+		}
+		table.Read = func(piece int) (*sparse.Rows, error) { return rows[len(rows)-table.Pieces+piece], nil }
+		first, end := p*d.model.NumParameters()/d.partitions, (p+1)*d.model.NumParameters()/d.partitions
+		state := checkpoint.State{Training: training, Version: d.trained.Version, Partition: uint32(p), First: first, Live: &checkpoint.Live{
+			Slots: 1, Values: end - first, Tables: []checkpoint.LiveTable{table},
+			Read: func(dst []float32, _, _ int) error {
+				clear(dst)
+				return nil
+			},
+		}}
+		part, err := checkpoint.WritePart(d.t.Context(), d.store, state, "")
+		if err != nil {
+			d.t.Fatal(err)
+		}
+		manifest.Parts, chunks = append(manifest.Parts, part), append(chunks, part.Tables[0].Chunks...)
 	}
-	manifest := checkpoint.Manifest{
-		Training: training, Version: d.trained.Version, ModelDigest: d.trained.Digest, Created: time.Unix(0, 0), Parts: []checkpoint.Part{part},
-	}
+	var err error
 	if d.trained.Checkpoint, err = checkpoint.Commit(d.t.Context(), d.store, manifest); err != nil {
 		d.t.Fatal(err)
 	}
-	table, err := manifest.Table(d.t.Context(), d.store, 0, 0)
-	if err != nil {
-		d.t.Fatal(err)
-	}
-	d.chunks = table.Chunks
+	d.chunks, d.rows = chunks, rows
+}
+
+func (d *dailyJobs) exportStep(store blob.Store) operator.Step {
+	return newStep(d.t, store, workflow.ExportConfig{Model: d.trained, Name: "daily"})
 }
 
 // export exports the latest job through store, and returns the directory and the description.
 func (d *dailyJobs) export(store blob.Store, rules edition.Edition) (string, *model.Bundle) {
-	step := newStep(d.t, store, workflow.ExportConfig{Model: d.trained, Name: "daily"})
+	step := d.exportStep(store)
 	step.Spec.Operator, step.Spec.Edition = "export", uint32(rules)
 	outputs, err := operator.Export(d.t.Context(), step)
 	if err != nil {
@@ -181,12 +204,10 @@ func TestAWrongCheckpointReplacesNoRowFile(t *testing.T) {
 	if err := d.store.Delete(t.Context(), path.Join(prefix, model.DescriptionFile)); err != nil {
 		t.Fatal(err)
 	}
-	traffic := &rowTraffic{Store: d.store, reads: make(map[string]int)}
-	step := newStep(t, traffic, workflow.ExportConfig{Model: d.trained, Name: "daily"})
-	step.Spec.Operator = "export"
-	_, err := operator.Export(t.Context(), step)
-	if !operator.IsPermanent(err) || !strings.Contains(err.Error(), "digest mismatch") || traffic.storedBytes > 0 {
-		t.Errorf("stored %d bytes, with the error %v", traffic.storedBytes, err)
+	before := storedModels(t, d.store)
+	_, err := requireSameOnWorkers(t, "export", func() operator.Step { return d.exportStep(d.store) })
+	if !operator.IsPermanent(err) || !strings.Contains(err.Error(), "digest mismatch") || !maps.Equal(storedModels(t, d.store), before) {
+		t.Errorf("files have changed, or the error is wrong: %v", err)
 	}
 }
 

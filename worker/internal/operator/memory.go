@@ -6,6 +6,8 @@ import (
 	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/inference/program"
 	"github.com/weir-ml/weir/model"
+	"github.com/weir-ml/weir/model/rowfile"
+	"github.com/weir-ml/weir/model/rowfile/rowdisk"
 	"github.com/weir-ml/weir/workflow"
 )
 
@@ -47,6 +49,23 @@ func requireModelMemory(step Step, spec model.Spec, m *model.Model) error {
 		bytes = max(bytes, inferenceBytes(spec, m))
 	}
 	return RequireMemory(step.Spec, bytes)
+}
+
+// requireSortMemory is RequireMemory for an export that sorts the files of large tables on all its threads.
+func requireSortMemory(step Step, trained model.Trained, b *model.Bundle, m *model.Model) error {
+	files, workers := 0, step.workers.size()
+	for _, rows := range streamedTables(b) {
+		files = max(files, (rowfile.NumFiles(rows.Rows, rows.Dimension)+workers-1)/workers)
+	}
+	if files == 0 {
+		return nil
+	}
+	var emitBytes int64
+	if trained.Base != nil {
+		emitBytes = layerMemoryBytes
+	}
+	limit := rowdisk.SortLimit(files, emitBytes) + vectorBytes(b.Spec, m)
+	return RequireMemory(step.Spec, (limit/9+1)*10) // The agent sets GOMEMLIMIT to 90% of the memory.
 }
 
 // inferenceBytes estimates the memory of a step that runs a model.

@@ -73,6 +73,29 @@ func (p pass[R]) run(ctx context.Context, w *workers) error {
 	return group.Wait()
 }
 
+// fromFirst returns the result of compute in all workers. It is an added pass, in which only the first worker calls compute, so a
+// replacement continues with the result of its predecessor.
+func fromFirst[R any](ctx context.Context, w *workers, compute func(context.Context) (R, error)) (result R, err error) {
+	p := pass[R]{segments: 1, partBatches: 2} // The result is in the last part.
+	p.compute = func(ctx context.Context, _ int, isWanted func(int) bool, emit func(R) error) (int, error) {
+		if !isWanted(0) {
+			return 1, nil
+		}
+		computed, err := compute(ctx)
+		if err != nil {
+			return 0, err
+		}
+		return 1, emit(computed)
+	}
+	p.consume = func(_ batchPosition, received R) error {
+		result = received
+		return nil
+	}
+	w.addPass()
+	err = p.run(ctx, w)
+	return result, err
+}
+
 func (p pass[R]) runAlone(ctx context.Context) error {
 	for segment := p.start.Segment; segment < p.segments; segment++ {
 		first := p.firstBatch(segment)

@@ -1,7 +1,6 @@
 package operator
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -17,86 +16,165 @@ import (
 	"github.com/weir-ml/weir/model/rowfile"
 	"github.com/weir-ml/weir/model/rowfile/rowdisk"
 	"github.com/weir-ml/weir/model/sparse"
+	"github.com/weir-ml/weir/workflow"
 )
 
 // rowBase is the stack that a table may be stored on. The zero value means that there is none.
 type rowBase struct {
-	stack     rowfile.Stack
-	maxLayers int
-	// isRepair is set if the table was stored on exactly this stack before.
-	isRepair bool
-	// isParent is set if the stack is the table of the model that the training job began with.
-	isParent bool
+	// Files is the table of the version in Dir.
+	Dir       string
+	Files     *rowfile.Table
+	MaxLayers int
+	// IsRepair is set if that version is an earlier export of the model. The stack is then the one that it is stored on.
+	IsRepair bool
+	// IsParent is set if the stack is the table of the model that the training job began with.
+	IsParent bool
 }
 
-// tableExport writes the streamed tables of a model to the directory of its bundle.
-type tableExport struct {
-	step   Step
-	dir    string
-	bundle *model.Bundle
-	model  *model.Model
-	copies []*rowdisk.Copy
-	bases  []rowBase // by table
-}
-
-// writeTables runs a tableExport, and returns the lists of the files.
-func writeTables(ctx context.Context, step Step, dir string, trained model.Trained, b *model.Bundle, m *model.Model) (tables []*rowfile.Table, err error) {
-	e := tableExport{step: step, dir: dir, bundle: b, model: m}
-	for _, table := range b.AllRowReaders() {
-		e.copies = append(e.copies, table.(*rowdisk.Copy)) // readTrained uses no other reader.
+func (b rowBase) stack() rowfile.Stack {
+	if b.Files == nil {
+		return nil
 	}
+	stack := b.Files.Stack(b.Dir)
+	if b.IsRepair {
+		return stack[:len(stack)-1]
+	}
+	return stack
+}
+
+// exportPlan is what the first worker decides for all (RW1).
+type exportPlan struct {
+	Dir    string
+	Tables []tablePlan
+	// TriesChanged is set if the checkpoint has inherited chunks, whose rows the bases should have.
+	TriesChanged bool
+}
+
+type tablePlan struct {
+	Base rowBase
+	// Wanted selects the rows that the first worker looks up for the drift baseline.
+	Wanted rowdisk.Filter
+}
+
+// tableExport writes the streamed tables of a model to the directory of its bundle. All workers run it alike, up to the commit.
+type tableExport struct {
+	exportPlan
+	step    Step
+	trained model.Trained
+	bundle  *model.Bundle
+	model   *model.Model
+	copies  []*rowdisk.Copy
+}
+
+func streamedTables(b *model.Bundle) (copies []*rowdisk.Copy) {
+	for _, table := range b.AllRowReaders() {
+		copies = append(copies, table.(*rowdisk.Copy)) // readTrained uses no other reader.
+	}
+	return copies
+}
+
+// writeTables runs a tableExport in the first worker, and returns the lists of the files.
+func writeTables(ctx context.Context, step Step, dir string, trained model.Trained, b *model.Bundle, m *model.Model) (_ []*rowfile.Table, err error) {
+	e := &tableExport{step: step, trained: trained, bundle: b, model: m, copies: streamedTables(b)}
 	if len(e.copies) == 0 {
 		return nil, nil
 	}
-	if e.bases, err = findRowBases(ctx, step, dir, trained, e.copies); err != nil {
-		return nil, CheckpointError(err)
+	e.exportPlan, err = fromFirst(ctx, step.workers, func(ctx context.Context) (exportPlan, error) {
+		plan, err := e.plan(ctx, dir)
+		return plan, CheckpointError(err)
+	})
+	if err != nil {
+		return nil, err
 	}
-	if trained.Prefix == "" && !slices.ContainsFunc(e.bases, func(base rowBase) bool { return !base.isParent }) {
-		tables, err = e.writeChanged(ctx, trained.Checkpoint)
+	return e.write(ctx)
+}
+
+// writeShareOfTables is all that the other workers do. It returns only with an error. If the model has no large table, they wait
+// for a plan until they are stopped.
+func writeShareOfTables(ctx context.Context, step Step) error {
+	step.Notes = nil
+	plan, err := fromFirst[exportPlan](ctx, step.workers, nil)
+	if err != nil {
+		return err
+	}
+	config, err := decodeSettings[workflow.ExportConfig](step)
+	if err != nil {
+		return err
+	}
+	b, m, err := readTrained(ctx, step, config.Model)
+	if err != nil {
+		return err
+	}
+	if err := requireSortMemory(step, config.Model, b, m); err != nil {
+		return err
+	}
+	e := &tableExport{exportPlan: plan, step: step, trained: config.Model, bundle: b, model: m, copies: streamedTables(b)}
+	_, err = e.write(ctx)
+	return err
+}
+
+func (e *tableExport) plan(ctx context.Context, dir string) (exportPlan, error) {
+	plan := exportPlan{Dir: dir}
+	bases, err := findRowBases(ctx, e.step, dir, e.trained, e.copies)
+	if err != nil {
+		return plan, err
+	}
+	for i, base := range bases {
+		plan.Tables = append(plan.Tables, tablePlan{Base: base, Wanted: e.copies[i].Wanted()})
+	}
+	if e.trained.Prefix != "" || slices.ContainsFunc(bases, func(base rowBase) bool { return !base.IsParent }) {
+		return plan, nil
+	}
+	manifest, err := checkpoint.Read(ctx, e.step.Store, e.trained.Checkpoint)
+	for i := 0; i < len(e.copies) && err == nil && !plan.TriesChanged; i++ {
+		plan.TriesChanged, err = reader.InheritsRows(ctx, e.step.Store, manifest, i)
+	}
+	return plan, err
+}
+
+func (e *tableExport) write(ctx context.Context) ([]*rowfile.Table, error) {
+	if e.TriesChanged {
+		tables, err := e.writeChanged(ctx)
 		if _, isLost := errors.AsType[lostBaseError](err); !isLost && !errors.Is(err, errOtherRows) {
-			return tables, CheckpointError(err)
+			return tables, err
 		}
-		step.Logger.Info("the export reads all rows of its checkpoint", "reason", err)
-		for _, rows := range e.copies {
-			rows.Forget()
-		}
+		e.step.Logger.Info("the export reads all rows of its checkpoint", "reason", err)
 	}
-	tables, err = e.writeAll(ctx)
-	return tables, CheckpointError(err)
+	return e.writeAll(ctx)
 }
 
 // writeChanged reads only the chunks that a warm start has written, and takes the other rows from the files of its parent. That
-// yields other rows if the job has also removed some. It then stores nothing, and returns errOtherRows.
-func (e tableExport) writeChanged(ctx context.Context, manifestKey string) ([]*rowfile.Table, error) {
-	manifest, err := checkpoint.Read(ctx, e.step.Store, manifestKey)
-	inherits := false
-	for i := 0; i < len(e.copies) && err == nil && !inherits; i++ {
-		inherits, err = reader.InheritsRows(ctx, e.step.Store, manifest, i)
+// yields other rows if the job has also removed some. It then stores nothing in the directory, and returns errOtherRows.
+func (e *tableExport) writeChanged(ctx context.Context) ([]*rowfile.Table, error) {
+	manifest, err := checkpoint.Read(ctx, e.step.Store, e.trained.Checkpoint)
+	if err != nil {
+		return nil, CheckpointError(err)
 	}
-	if !inherits {
-		return nil, cmp.Or(err, errOtherRows)
-	}
-	return e.writeVerified(ctx, true, func(upload *rowUpload, i int) (*rowfile.Table, error) {
-		changed := reader.WrittenRows(ctx, e.step.Store, manifest, i, e.copies[i].Dimension)
-		return newRowWriter(upload, i, e.copies[i], e.bases[i]).writeChanged(ctx, changed)
+	return e.writeVerified(ctx, true, func(upload *rowUpload, i int) (*writtenTable, error) {
+		return newRowWriter(upload, i, e.copies[i], e.Tables[i]).writeChanged(ctx, func(ctx context.Context, keys rowfile.Span) rowdisk.Source {
+			return reader.WrittenRows(ctx, e.step.Store, manifest, i, e.copies[i].Dimension, keys)
+		})
 	})
 }
 
 // writeAll reads all rows.
-func (e tableExport) writeAll(ctx context.Context) ([]*rowfile.Table, error) {
-	isRepair := slices.ContainsFunc(e.bases, func(base rowBase) bool { return base.isRepair })
-	tables, err := e.writeVerified(ctx, isRepair, func(upload *rowUpload, i int) (*rowfile.Table, error) {
-		table, err := newRowWriter(upload, i, e.copies[i], e.bases[i]).writeAll(ctx)
+func (e *tableExport) writeAll(ctx context.Context) ([]*rowfile.Table, error) {
+	isRepair := slices.ContainsFunc(e.Tables, func(t tablePlan) bool { return t.Base.IsRepair })
+	tables, err := e.writeVerified(ctx, isRepair, func(upload *rowUpload, i int) (*writtenTable, error) {
+		table, err := newRowWriter(upload, i, e.copies[i], e.Tables[i]).writeAll(ctx)
 		if lost, ok := errors.AsType[lostBaseError](err); ok {
-			e.step.Notes.Notef("the embedding rows are stored whole, because those of an earlier version are unreadable: %v", lost.error)
-			return newRowWriter(upload, i, e.copies[i], rowBase{}).writeAll(ctx)
+			e.step.Notes.Notef("the embedding rows are stored whole, because those of an earlier version are unreadable: %v", lost)
+			return newRowWriter(upload, i, e.copies[i], tablePlan{Wanted: e.Tables[i].Wanted}).writeAll(ctx)
 		}
 		return table, err
 	})
-	if errors.Is(err, errOtherRows) { // The source knows whether it is damaged. If it is not, the local disk is.
+	if errors.Is(err, errOtherRows) { // The source knows whether it is damaged. If it is not, a local disk is.
+		if err := e.step.workers.dismiss(ctx); err != nil {
+			return nil, err
+		}
 		for _, err := range e.copies[0].Source(ctx) {
 			if err != nil {
-				return nil, err
+				return nil, CheckpointError(err)
 			}
 		}
 	}
@@ -104,22 +182,40 @@ func (e tableExport) writeAll(ctx context.Context) ([]*rowfile.Table, error) {
 }
 
 // writeVerified calls write for each table. It returns errOtherRows unless their files have the digest of the model.
-func (e tableExport) writeVerified(ctx context.Context, holdsAll bool, write func(*rowUpload, int) (*rowfile.Table, error)) (_ []*rowfile.Table, err error) {
-	upload := &rowUpload{store: e.step.Store, dir: e.dir, holdsAll: holdsAll}
+func (e *tableExport) writeVerified(ctx context.Context, holdsAll bool, write func(*rowUpload, int) (*writtenTable, error)) ([]*rowfile.Table, error) {
+	upload := &rowUpload{store: e.step.Store, workers: e.step.workers, dir: e.Dir, holdsAll: holdsAll}
 	defer upload.close()
-	tables, digests := make([]*rowfile.Table, len(e.copies)), make([]sparse.Digest, len(e.copies))
-	for i := range tables {
-		if tables[i], err = write(upload, i); err != nil {
+	var written []*writtenTable
+	var tables []*rowfile.Table
+	var digests []sparse.Digest
+	var held []heldFile
+	for i := range e.copies {
+		w, err := write(upload, i)
+		if err != nil {
 			return nil, err
 		}
-		if digests[i], err = tables[i].Digest(); err != nil {
+		digest, err := w.table.Digest()
+		if err != nil {
 			return nil, err
 		}
+		written, tables = append(written, w), append(tables, w.table)
+		digests, held = append(digests, digest), append(held, w.held...)
 	}
 	if e.bundle.ComputeDigest(e.model, digests...) != e.bundle.ParametersDigest() {
 		return nil, errOtherRows
 	}
-	return tables, upload.commit(ctx)
+	if err := upload.commit(ctx, held); err != nil {
+		return nil, err
+	}
+	for i, w := range written {
+		err := e.copies[i].Keep(e.Tables[i].Wanted, func(keep func(int, []byte) error) error {
+			return upload.readStaged(ctx, w.wanted, func(_ context.Context, file int, content []byte) error { return keep(file, content) })
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return tables, nil
 }
 
 // findRowBases returns a base for each table, from the nearest version of the same name that a model continues. If the model
@@ -136,15 +232,13 @@ func findRowBases(ctx context.Context, step Step, dir string, trained model.Trai
 	bases := make([]rowBase, len(tables))
 	var dirs []string
 	for i, files := range stored[:min(len(stored), len(tables))] {
-		stack := files.Stack(from)
-		if from == dir {
-			stack = stack[:len(stack)-1]
-		}
+		base := rowBase{Dir: from, Files: files, MaxLayers: maxLayers, IsRepair: from == dir, IsParent: from != dir && from == trained.Base.Prefix}
+		stack := base.stack()
 		if slices.ContainsFunc(stack, func(l rowfile.Level) bool { return l.Dir == dir }) ||
 			!stack.Suits(tables[i].Dimension, rowfile.NumFiles(tables[i].Rows, tables[i].Dimension)) {
 			continue
 		}
-		bases[i] = rowBase{stack: stack, maxLayers: maxLayers, isRepair: from == dir, isParent: from != dir && from == trained.Base.Prefix}
+		bases[i] = base
 		for _, level := range stack {
 			dirs = append(dirs, level.Dir)
 		}

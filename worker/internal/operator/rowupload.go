@@ -9,38 +9,50 @@ import (
 
 	"github.com/weir-ml/weir/internal/blob"
 	"github.com/weir-ml/weir/internal/wait/readahead"
+	"github.com/weir-ml/weir/model/rowfile"
 	"github.com/weir-ml/weir/model/rowfile/rowdisk"
 )
 
 // rowUpload writes row files to a directory before their digest is verified. It replaces no file until then, because a
-// registered version may be served from it. Such files wait on the disk.
+// registered version may be served from it. Such files are staged: on the disk of a single process, and otherwise beside the
+// workers' parts, where they outlive their writer (RW3). It is safe for concurrent use.
 type rowUpload struct {
-	store blob.Store
-	dir   string
-	// holdsAll makes new files wait too, so that a wrong guess leaves nothing in the store.
+	store   blob.Store
+	workers *workers
+	dir     string
+	// holdsAll stages new files too, so that a wrong guess leaves nothing in the directory.
 	holdsAll bool
 
 	mu      sync.Mutex // guards the following fields
-	scratch *os.File   // nil until a file is held
-	held    []heldFile
+	scratch *os.File   // nil until a file is staged on the disk
+	offsets map[rowfile.Stored]int64
 	size    int64
 }
 
+// heldFile is a staged file that waits for the commit.
 type heldFile struct {
-	key           string
-	offset, bytes int64
+	Name    string
+	Content rowfile.Stored
 }
 
-// put is safe for concurrent use.
-func (u *rowUpload) put(ctx context.Context, name string, content []byte) error {
-	key := path.Join(u.dir, name)
+// put writes a file, or stages it and returns it.
+func (u *rowUpload) put(ctx context.Context, file heldFile, content []byte) (*heldFile, error) {
 	if !u.holdsAll {
-		created, err := u.store.Create(ctx, key, content)
+		created, err := u.store.Create(ctx, path.Join(u.dir, file.Name), content)
 		if created || err != nil {
-			return err
+			return nil, err
 		}
 	}
-	scratch, offset, err := u.reserve(key, int64(len(content)))
+	return &file, u.stage(ctx, file.Content, content)
+}
+
+// stage keeps content under its hash, so that no attempt overwrites what another has staged.
+func (u *rowUpload) stage(ctx context.Context, id rowfile.Stored, content []byte) error {
+	if u.workers != nil {
+		_, err := u.store.Create(ctx, u.stagedKey(id), content)
+		return err
+	}
+	scratch, offset, err := u.locate(id)
 	if err == nil {
 		_, err = scratch.WriteAt(content, offset)
 	}
@@ -50,28 +62,66 @@ func (u *rowUpload) put(ctx context.Context, name string, content []byte) error 
 	return nil
 }
 
-func (u *rowUpload) reserve(key string, bytes int64) (scratch *os.File, offset int64, err error) {
+func (u *rowUpload) stagedKey(id rowfile.Stored) string {
+	return path.Join(u.workers.dir, "rows", id.SHA256)
+}
+
+// locate returns the place of a staged file on the disk, which the first call reserves.
+func (u *rowUpload) locate(id rowfile.Stored) (scratch *os.File, offset int64, err error) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.scratch == nil {
 		if u.scratch, err = rowdisk.Scratch(""); err != nil {
 			return nil, 0, err
 		}
+		u.offsets = make(map[rowfile.Stored]int64)
 	}
-	offset = u.size
-	u.held, u.size = append(u.held, heldFile{key, offset, bytes}), offset+bytes
-	return u.scratch, offset, nil
+	if _, ok := u.offsets[id]; !ok {
+		u.offsets[id] = u.size
+		u.size += id.Bytes
+	}
+	return u.scratch, u.offsets[id], nil
 }
 
-// commit writes the files that have waited. They depend only on the rows, so replacing existing ones is safe.
-func (u *rowUpload) commit(ctx context.Context) error {
-	return readahead.Each(ctx, len(u.held), func(i int) int64 { return u.held[i].bytes }, func(ctx context.Context, i int) error {
-		content := make([]byte, u.held[i].bytes)
-		if _, err := u.scratch.ReadAt(content, u.held[i].offset); err != nil {
+// readStaged passes staged files to use, concurrently.
+func (u *rowUpload) readStaged(ctx context.Context, ids []rowfile.Stored, use func(ctx context.Context, i int, content []byte) error) error {
+	return readahead.Each(ctx, len(ids), func(i int) int64 { return ids[i].Bytes }, func(ctx context.Context, i int) error {
+		content, err := u.getStaged(ctx, ids[i])
+		if err != nil {
 			return err
 		}
-		return u.store.Put(ctx, u.held[i].key, content)
+		return use(ctx, i, content)
 	})
+}
+
+func (u *rowUpload) getStaged(ctx context.Context, id rowfile.Stored) ([]byte, error) {
+	if u.workers != nil {
+		return u.store.Get(ctx, u.stagedKey(id), id.Bytes)
+	}
+	scratch, offset, err := u.locate(id)
+	if err != nil {
+		return nil, err
+	}
+	content := make([]byte, id.Bytes)
+	_, err = scratch.ReadAt(content, offset)
+	return content, err
+}
+
+// commit writes the files that have waited. They depend only on the rows, so replacing existing ones is safe. It is the last pass
+// of the workers, which has no results.
+func (u *rowUpload) commit(ctx context.Context, held []heldFile) error {
+	p := pass[bool]{segments: u.workers.size(), partBatches: 1}
+	p.compute = func(ctx context.Context, segment int, _ func(int) bool, _ func(bool) error) (int, error) {
+		share := held[segment*len(held)/p.segments : (segment+1)*len(held)/p.segments]
+		var ids []rowfile.Stored
+		for _, file := range share {
+			ids = append(ids, file.Content)
+		}
+		return 0, u.readStaged(ctx, ids, func(ctx context.Context, i int, content []byte) error {
+			return u.store.Put(ctx, path.Join(u.dir, share[i].Name), content)
+		})
+	}
+	return p.run(ctx, u.workers)
 }
 
 func (u *rowUpload) close() {

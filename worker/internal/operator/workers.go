@@ -10,7 +10,7 @@ import (
 	"github.com/weir-ml/weir/state/taskid"
 )
 
-// workers are the processes of a step that scores records. Each runs the operator up to its last shared pass, and they meet
+// workers are the processes of a step that scores records or exports a model. Each runs the operator up to its last shared pass, and they meet
 // only in the blob store; see pass. The first then finishes the step alone, while the others wait until they are stopped. A nil
 // *workers is a single process.
 type workers struct {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -22,6 +23,9 @@ import (
 	"github.com/weir-ml/weir/workflow"
 )
 
+// errKilled makes runOnWorkers replace a worker.
+var errKilled = errors.New("killed")
+
 // runOnWorkers runs an operator as the processes of a step do, and returns the result of the first.
 func runOnWorkers(t *testing.T, name string, newStep func() operator.Step, count int) (object, error) {
 	t.Helper()
@@ -30,7 +34,7 @@ func runOnWorkers(t *testing.T, name string, newStep func() operator.Step, count
 	defer others.Wait()
 	defer stop()
 	runID := rand.Text()
-	run := func(index int) (object, error) {
+	runOnce := func(index int) (object, error) {
 		step := newStep()
 		settings := map[string]json.RawMessage{}
 		if err := json.Unmarshal([]byte(step.Spec.Config), &settings); err != nil {
@@ -44,6 +48,13 @@ func runOnWorkers(t *testing.T, name string, newStep func() operator.Step, count
 		step.Spec.Operator, step.Spec.Edition, step.Spec.Config = name, uint32(edition.Newest), string(config)
 		step.Spec.TaskId = fmt.Sprintf("%s/%s/1/worker/%d/1", runID, name, index)
 		return operator.Run(ctx, operator.Lookup(name), step)
+	}
+	run := func(index int) (object, error) {
+		for {
+			if outputs, err := runOnce(index); !errors.Is(err, errKilled) {
+				return outputs, err
+			}
+		}
 	}
 	for index := 1; index < count; index++ {
 		others.Go(func() {

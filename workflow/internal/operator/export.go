@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 
 	"github.com/weir-ml/weir/dataloader"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 	"github.com/weir-ml/weir/workflow/internal/syntax"
 )
@@ -28,6 +29,8 @@ type ExportConfig struct {
 	// Class and Arguments build the module for a state dict.
 	Class     string          `json:"class,omitempty"`
 	Arguments json.RawMessage `json:"arguments,omitempty"`
+	// Workers is the number of processes that write the files of large tables; 0 means 1.
+	Workers int `json:"workers,omitempty"`
 }
 
 var _ = register(Operator{
@@ -46,12 +49,17 @@ var _ = register(Operator{
 		Setting{Name: "path", Type: Type{Kind: Text}, Doc: "For a directory output: the model's file or directory within it, such as out/final."},
 		Setting{Name: "class", Type: Type{Kind: Text, Pattern: `^[A-Za-z_]\w*(\.[A-Za-z_]\w*)*:[A-Za-z_]\w*$`, Form: "a Python module and a class of it, such as net:Net"}, Doc: "For a PyTorch state dict: the module's class, such as net:Net. Its code must be in the directory output, or installed."},
 		Setting{Name: "arguments", Type: Type{Kind: Map, Items: &Type{Kind: JSON}}, Doc: "Arguments for the constructor of 'class', such as {hidden: 128}."},
+		Setting{
+			Name: "workers", Since: edition.SharedExport, Early: true, Type: Type{Kind: Integer, Range: Between(1, 1024)},
+			Doc: "Number of worker processes that write the files of a large embedding table side by side. Each gets the step's resources. " +
+				"It affects speed, not the result. Default: 1.",
+		},
 	),
 	Outputs: []Output{
 		{Name: "model", Kind: Exported, Doc: "Registered model version."},
 		{Name: "refit_of", Kind: Text, Doc: "For a refitted model: digest of the model whose evaluation it carries."},
 	},
-	Gang: oneWorker, Retries: 1, rule: aliasRule,
+	Gang: severalWorkers, Retries: 1, rule: aliasRule,
 })
 
 // zeroAsMissingSetting is shared by all operators that take a model file.
