@@ -78,6 +78,28 @@ func TestClicksBenchmarkMeasuresBothRounds(t *testing.T) {
 	}
 }
 
+// The command itself compares the predictions with those of ONNX Runtime.
+func TestPythonBenchmarkOfModulesAgreesWithItsPeer(t *testing.T) {
+	soak.Only(t)
+	if runtime.GOOS != "linux" {
+		t.Skip("SKIPPED: needs /proc")
+	}
+	environment := append(os.Environ(), "WEIR_PYTHON="+python.With(t, "torch", "onnx", "onnxruntime"))
+	r := run(t, weirBinary(t), environment, "bench", "modules", "--only", "din,plain/grpc/32", "--seconds", "0.5", "-o", "json")
+	var rows []struct {
+		Name  string
+		Ratio float64
+	}
+	if err := json.Unmarshal([]byte(r.stdout), &rows); r.code != 0 || err != nil || len(rows) != 8 {
+		t.Fatalf("exit code %d, %v: %s%s", r.code, err, r.stdout, r.stderr)
+	}
+	for _, row := range rows {
+		if !(row.Ratio > 0) {
+			t.Errorf("malformed row: %+v", row)
+		}
+	}
+}
+
 func TestPythonBenchmarkTrainsTheSameModelAsItsPeer(t *testing.T) {
 	soak.Only(t)
 	environment := append(os.Environ(), "WEIR_PYTHON="+python.With(t, "torch"))

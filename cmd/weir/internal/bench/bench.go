@@ -64,6 +64,8 @@ type Row struct {
 	Comparison *Comparison `json:"comparison,omitempty"`
 	// Costs is set only by Clicks.
 	Costs *Costs `json:"costs,omitempty"`
+	// CPU is set only by Modules.
+	CPU *CPUTimes `json:"cpu,omitempty"`
 }
 
 // repeats is odd, so that the median is one of the measurements.
@@ -80,9 +82,10 @@ type benchmark struct {
 	clock string
 	// value and reference each take one measurement that lasts about budget.
 	value, reference func(ctx context.Context, budget time.Duration) (float64, error)
-	// comparison and costs are copied to the row.
+	// comparison, costs and cpu are copied to the row.
 	comparison *Comparison
 	costs      *Costs
+	cpu        *CPUTimes
 }
 
 // suite runs benchmarks sequentially and collects their rows.
@@ -126,7 +129,8 @@ func (s *suite) run(ctx context.Context, b benchmark) error {
 
 // add appends and reports a row with the medians of the measurements.
 func (s *suite) add(f benchmark, values, references []float64) {
-	row := Row{Name: f.name, Unit: f.unit, Value: median(values), Reference: median(references), Conditions: s.host, Comparison: f.comparison, Costs: f.costs}
+	row := Row{Name: f.name, Unit: f.unit, Value: median(values), Reference: median(references), Conditions: s.host}
+	row.Comparison, row.Costs, row.CPU = f.comparison, f.costs, f.cpu
 	if row.Reference != 0 {
 		row.Ratio = row.Value / row.Reference
 	}

@@ -145,8 +145,7 @@ func (b *clicksBench) runRound(ctx context.Context, job ClicksJob, weir launcher
 		return nil, err
 	}
 	defer meter.stop()
-	submit := weir(ctx, "submit", path)                                  // Each release uploads the files with its own client.
-	submit.Env = slices.Concat(cluster.dev.Env, []string{"WEIR_TOKEN="}) // The context file has the token.
+	submit := cluster.client(ctx, weir, "submit", path) // Each release uploads the files with its own client.
 	if _, err := outputOf(submit); err != nil {
 		return nil, fmt.Errorf("weir submit: %w", err)
 	}

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -29,16 +28,23 @@ func (m jobMemory) total() (sum int64) {
 func jobProcesses(root int) map[int]string {
 	kinds := make(map[int]string)
 	for _, pid := range processTree(root)[1:] {
-		line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)) // empty if the process has exited
-		switch arguments := strings.Split(string(line), "\x00"); {
-		case len(arguments) < 2 || slices.Contains([]string{"dev", "coordinator", "agent", "gateway"}, arguments[1]):
-		case arguments[1] == "worker" || arguments[1] == "ps":
-			kinds[pid] = arguments[1]
+		switch subcommand := subcommandOf(pid); subcommand {
+		case "", "dev", "coordinator", "agent", "gateway":
+		case "worker", "ps":
+			kinds[pid] = subcommand
 		default:
 			kinds[pid] = "python"
 		}
 	}
 	return kinds
+}
+
+// subcommandOf returns the first argument of a process. It is empty if there is none, or if the process has exited.
+func subcommandOf(pid int) string {
+	line, _ := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)) // empty if the process has exited
+	_, arguments, _ := strings.Cut(string(line), "\x00")
+	first, _, _ := strings.Cut(arguments, "\x00")
+	return first
 }
 
 // measureMemory returns the summed proportional set size (PSS) of processes. PSS omits the unmapped pages of a shared

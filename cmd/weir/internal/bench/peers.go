@@ -396,6 +396,18 @@ func (c *peerCluster) runWorkflow(ctx context.Context, workflow string) (map[str
 	if err != nil {
 		return nil, err
 	}
+	return c.stepsOf(ctx, run)
+}
+
+// client returns a command of a release's client for the cluster.
+func (c *peerCluster) client(ctx context.Context, weir launcher, arguments ...string) *exec.Cmd {
+	command := weir(ctx, arguments...)
+	command.Env = slices.Concat(c.dev.Env, []string{"WEIR_TOKEN="}) // The context file has the token.
+	return command
+}
+
+// stepsOf returns the steps of a finished run by name.
+func (c *peerCluster) stepsOf(ctx context.Context, run *weirv1.Run) (map[string]*weirv1.Step, error) {
 	if err := c.objects.ResolveRuns(ctx, []*weirv1.Run{run}, math.MaxInt32); err != nil { // Large outputs are in the blob store.
 		return nil, err
 	}

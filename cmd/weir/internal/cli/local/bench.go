@@ -69,6 +69,7 @@ its processes end even if the command is killed.`,
 		newBenchPeersCommand(),
 		newBenchClicksCommand(),
 		newBenchTorchCommand(),
+		newBenchModulesCommand(),
 		newBenchTransformerCommand(), newBenchScriptCommand(),
 		newBenchNetworkCommand(),
 		newBenchCPUCommand(),
@@ -431,6 +432,9 @@ func (t *benchTable) printRow(row bench.Row) {
 		if c.Reference != nil {
 			t.printCost("reference", *c.Reference)
 		}
+	}
+	if c := row.CPU; c != nil {
+		fmt.Fprintf(t.out, "  CPU µs per %s: Weir %s, reference %s\n", c.Per, formatSignificant(1e6*c.WeirSeconds), formatSignificant(1e6*c.ReferenceSeconds))
 	}
 	if c := row.Comparison; c != nil {
 		const side = "  %s: %s s, test log loss %.4f, accuracy %.4f%s\n"
