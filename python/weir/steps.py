@@ -1049,6 +1049,7 @@ def evaluate(
     header: Sequence[str] | None = None,
     read: EvaluateRead | None = None,
     zero_as_missing: bool | None = None,
+    workers: int | None = None,
     **options: Unpack[Options],
 ) -> Evaluate:
     """Compute metrics and an evaluation report for a model on held-out data.
@@ -1066,6 +1067,7 @@ def evaluate(
     header: Column names, if the data is a table of CSV files without a header row. Default: those of the model's training files.
     read: Format and parsing options, if the data is a table. Options that are not set are inferred, or taken from the model's training files.
     zero_as_missing: For an XGBoost file: whether it was trained on a sparse matrix, in which zero means a missing value.
+    workers: Number of worker processes that score the records side by side. Each loads the model, and gets the step's resources. It affects speed, not the result. Default: 1.
     """
     return _add(Evaluate, "evaluate", locals())
 
@@ -1093,6 +1095,7 @@ def export(
     path: str | None = None,
     class_: str | None = None,
     arguments: Mapping[str, Any] | None = None,
+    workers: int | None = None,
     **options: Unpack[Options],
 ) -> Export:
     """Convert a trained model to the serving format and add it to the model registry as a new version.
@@ -1108,6 +1111,7 @@ def export(
     path: For a directory output: the model's file or directory within it, such as out/final.
     class_: For a PyTorch state dict: the module's class, such as net:Net. Its code must be in the directory output, or installed.
     arguments: Arguments for the constructor of 'class', such as {hidden: 128}.
+    workers: Number of worker processes that write the files of a large embedding table side by side. Each gets the step's resources. It affects speed, not the result. Default: 1.
     """
     return _add(Export, "export", locals())
 
@@ -1273,6 +1277,7 @@ def compare(
     header: Sequence[str] | None = None,
     read: CompareRead | None = None,
     zero_as_missing: bool | None = None,
+    workers: int | None = None,
     **options: Unpack[Options],
 ) -> Compare:
     """Test whether a model is significantly better than a baseline. Both models are scored on the same records.
@@ -1290,6 +1295,7 @@ def compare(
     header: Column names, if the data is a table of CSV files without a header row. Default: those of the model's training files.
     read: Format and parsing options, if the data is a table. Options that are not set are inferred, or taken from the model's training files.
     zero_as_missing: For an XGBoost file: whether it was trained on a sparse matrix, in which zero means a missing value.
+    workers: Number of worker processes that score the records side by side. Each loads the model, and gets the step's resources. It affects speed, not the result. Default: 1.
     """
     return _add(Compare, "compare", locals())
 
@@ -1317,6 +1323,7 @@ def predict(
     exclude: str | None = None,
     to: str | None = None,
     zero_as_missing: bool | None = None,
+    workers: int | None = None,
     **options: Unpack[Options],
 ) -> Predict:
     """Run batch inference on a table, with the same results as online requests. The output table keeps the order of the records and adds a 'prediction' column and, for classification, one probability column per class, such as probability_yes. A Transformers model with several labels or targets adds one score column for each, such as score_spam. Other outputs of an imported model, such as an embedding, get a column each. An interrupted step resumes where it stopped.
@@ -1330,6 +1337,7 @@ def predict(
     exclude: With 'top': column that lists the items to omit for each record, separated by |.
     to: Name of the output file, or a URL such as s3://bucket/dir/table.parquet to also write it to a bucket, replacing any object there. The extension selects the format: .parquet, or .csv, .tsv or .jsonl with an optional .gz or .zst. Default: "predictions.csv".
     zero_as_missing: For an XGBoost file: whether it was trained on a sparse matrix, in which zero means a missing value.
+    workers: Number of worker processes that score the records side by side. Each loads the model, and gets the step's resources. It affects speed, not the result. Default: 1.
     """
     return _add(Predict, "predict", locals())
 
