@@ -83,7 +83,7 @@ func newJob(ctx context.Context, s servable, r *protocol.Request) *job {
 
 // release returns the job to the pool, unless its buffers were grown by a large request.
 func (j *job) release() {
-	if j.Flow.isLarge || j.query.RepeatedBytes() > maxPooledBytes {
+	if j.Bytes > maxPooledRequest || j.query.RepeatedBytes() > maxPooledBytes {
 		return
 	}
 	j.ctx = nil
@@ -117,6 +117,8 @@ const (
 	smallBytes = 16 << 10
 	// maxPooledBytes limits pooling: a job's buffers are not reused if its broadcast values exceed this size.
 	maxPooledBytes = 1 << 20
+	// maxPooledRequest does the same for the request itself. It allows for a user with several hundred candidates.
+	maxPooledRequest = 256 << 10
 	// maxBatchSize is the maximum number of requests in a batch. Larger batches are not faster.
 	maxBatchSize = 64
 	// maxWaiting bounds the estimated queued work per slot. minWaiting requests may queue regardless of their cost.

@@ -86,6 +86,8 @@ const (
 	maxExampleRunes = 40
 	// maxDriftRecords bounds the records sampled from one request, and therefore the time that the lock is held.
 	maxDriftRecords = 1000
+	// Once a window has ampleDriftRecords, further ones hardly change its shares, and a request gets only fewDriftRecords lookups.
+	ampleDriftRecords, fewDriftRecords = 10_000, 32
 )
 
 // bind looks up the baseline of each input and output.
@@ -210,33 +212,38 @@ func (d *driftMonitor) rotate(now time.Time) {
 	}
 }
 
-// addRequest counts the records of a request. A large one is divided into maxDriftRecords ranges, and a random record of
-// each is counted. A fixed stride would see only some of the values of a periodic column.
+// addRequest counts the records of a request. A large one is divided into ranges, and a random record stands for
+// each. Together they count as at most maxDriftRecords. A fixed stride would see only some of the values of a periodic column.
 func (d *driftMonitor) addRequest(l *loadedModel, now time.Time, records *model.Records, outputs []float32) {
-	numRanges := min(records.Count, maxDriftRecords)
+	d.rotate(now)
+	weight := min(records.Count, maxDriftRecords)
+	numRanges := weight
+	if d.current.records >= ampleDriftRecords {
+		numRanges = min(weight, fewDriftRecords)
+	}
 	for i := range numRanges {
 		start, end := i*records.Count/numRanges, (i+1)*records.Count/numRanges
 		record := recordOf(records, outputs, start+rand.IntN(end-start))
-		d.add(l, now, &record)
+		d.add(l, now, &record, uint64((i+1)*weight/numRanges-i*weight/numRanges))
 	}
 }
 
-// add counts a record and its prediction.
-func (d *driftMonitor) add(l *loadedModel, now time.Time, r *measure.Record) {
+// add counts a record and its prediction the given number of times.
+func (d *driftMonitor) add(l *loadedModel, now time.Time, r *measure.Record, times uint64) {
 	d.bind(l)
 	d.rotate(now)
 	w := &d.current
 	if w.records == 0 {
 		w.counts = make([]uint64, d.numBins)
 	}
-	w.records++
+	w.records += times
 	for i := range d.inputs {
 		in := &d.inputs[i]
-		w.counts[in.offset+in.bin(r)]++
+		w.counts[in.offset+in.bin(r)] += times
 	}
 	for i := range d.predictions {
 		if p := &d.predictions[i]; p.index < len(r.Outputs) {
-			w.counts[p.offset+p.NumberBin(r.Outputs[p.index])]++
+			w.counts[p.offset+p.NumberBin(r.Outputs[p.index])] += times
 		}
 	}
 }

@@ -75,7 +75,7 @@ func monitorOrders(l *loadedModel, settings *weirv1.DriftSettings, mutate func(i
 		prediction := mutate(i, &o)
 		d.add(l, now, &measure.Record{
 			Numbers: []float32{o.items, o.amount}, Strings: [][]string{{o.tags}, {o.plan}, {o.zip}, {o.since}}, Outputs: []float32{prediction},
-		})
+		}, 1)
 	}
 	return d.report(l, now, settings)
 }
@@ -192,7 +192,7 @@ func TestOnlyGrowthOfUnknownValuesIsDrift(t *testing.T) {
 			o := randomOrder(r)
 			d.add(l, now, &measure.Record{
 				Numbers: []float32{o.items, o.amount}, Strings: [][]string{{o.tags}, {o.plan}, {o.zip}, {o.since}}, Outputs: []float32{10},
-			})
+			}, 1)
 		}
 		d.addUnknown(1000, &protocol.Unknown{ByCategory: []int{0, c.plan, c.zip, 0}})
 		got := ""
@@ -247,6 +247,21 @@ func TestDriftOfLargeRequests(t *testing.T) {
 	got := send(900, func(int) int { return 77 })
 	if got.Records != maxDriftRecords+900 || len(got.DriftedInputs) != 1 || !strings.Contains(got.DriftedInputs[0].Detail, `such as "s77"`) {
 		t.Errorf("all records from one shop: %+v", got)
+	}
+
+	// In an ample window, the samples of a request count for all its records.
+	d = driftMonitor{}
+	for range 100 {
+		got = send(450, func(i int) int { return i % 150 })
+	}
+	if got.Records != 45_000 || len(got.DriftedInputs) > 0 {
+		t.Errorf("many requests distributed as in training: %+v", got)
+	}
+	for range 100 {
+		got = send(450, func(int) int { return 77 })
+	}
+	if len(got.DriftedInputs) != 1 || !strings.Contains(got.DriftedInputs[0].Detail, " in 5") {
+		t.Errorf("half of the records from one shop: %+v", got)
 	}
 }
 

@@ -92,18 +92,25 @@ func (n named) Run(ctx context.Context, inputs []protocol.Tensor) ([]protocol.Te
 func joinColumns(columns []protocol.Tensor, port model.Port) (protocol.Tensor, error) {
 	records, size := columns[0].Shape[0], elementSize(port.Datatype)
 	data := make([]byte, 0, len(columns)*len(columns[0].Data))
+	joined := protocol.Tensor{Datatype: port.Datatype, Shape: append([]int64{records}, port.Shape...)}
+	if size > 0 && records > 0 {
+		joined.Data = data[:cap(data)]
+		for i, column := range columns {
+			protocol.CopyElements(joined.Data[i*size:], len(columns), column.Data, 1, int(records), size)
+		}
+		return joined, nil
+	}
 	offsets := make([]int, len(columns))
 	for range records {
-		for i, column := range columns {
-			rest, end := column.Data[offsets[i]:], size
-			if size == 0 {
-				var err error
-				if end, err = stringEnd(rest); err != nil {
-					return protocol.Tensor{}, err
-				}
+		for i := range columns {
+			rest := columns[i].Data[offsets[i]:]
+			end, err := stringEnd(rest)
+			if err != nil {
+				return protocol.Tensor{}, err
 			}
 			data, offsets[i] = append(data, rest[:end]...), offsets[i]+end
 		}
 	}
-	return protocol.Tensor{Datatype: port.Datatype, Shape: append([]int64{records}, port.Shape...), Data: data}, nil
+	joined.Data = data
+	return joined, nil
 }

@@ -1,6 +1,7 @@
 package imported
 
 import (
+	"encoding/binary"
 	"fmt"
 	"math"
 	"slices"
@@ -56,6 +57,16 @@ func (t *Table) Records(inputs []protocol.Tensor) model.Records {
 				texts[i] = values.Text(i)
 			}
 			r.Columns = append(r.Columns, texts)
+			continue
+		}
+		if tensor.Datatype == model.DatatypeFloat { // It needs no conversion.
+			for i := range count {
+				x := math.Float32frombits(binary.LittleEndian.Uint32(tensor.Data[4*i:]))
+				if x*0 != 0 {
+					x = Narrow(float64(x))
+				}
+				r.Features[i*width+column] = x
+			}
 			continue
 		}
 		for i := range count {

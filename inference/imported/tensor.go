@@ -9,6 +9,7 @@ import (
 	"gorgonia.org/tensor"
 
 	"github.com/weir-ml/weir/inference/protocol"
+	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -41,7 +42,9 @@ func toDense(t protocol.Tensor) (tensor.Tensor, error) {
 	little := binary.LittleEndian
 	switch t.Datatype {
 	case "FP32":
-		return buildTensor(shape, count, func(i int) float32 { return math.Float32frombits(little.Uint32(data[4*i:])) }), nil
+		list := make([]float32, count)
+		copy(raw.Bytes(list), data)
+		return tensor.New(tensor.WithShape(shape...), tensor.WithBacking(list)), nil
 	case "FP64":
 		return buildTensor(shape, count, func(i int) float64 { return math.Float64frombits(little.Uint64(data[8*i:])) }), nil
 	case "BOOL":

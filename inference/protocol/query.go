@@ -130,14 +130,14 @@ func (t *inputTensor) decode(v *value) (*value, error) {
 	if t.coding == codingBase64 {
 		content, err := base64.StdEncoding.DecodeString(string(v.text))
 		if err != nil {
-			return nil, fmt.Errorf("%s is not valid base64", v)
+			return nil, fmt.Errorf("%s is not valid base64", v.String())
 		}
 		return &value{kind: kindString, text: content}, nil
 	}
 	r := &reader{text: v.text}
 	inner, err := r.value()
 	if err != nil || (inner.kind != kindNested && r.end() != nil) {
-		return nil, fmt.Errorf("%s is not valid JSON", v)
+		return nil, fmt.Errorf("%s is not valid JSON", v.String())
 	}
 	return &inner, nil
 }

@@ -41,7 +41,7 @@ const (
 
 func intValue(n int64) value { return value{kind: kindInt, intBits: uint64(n), negative: n < 0} }
 
-// String formats the value for an error message.
+// String formats the value for an error message. Callers call it themselves: a value that is passed to fmt is allocated.
 func (v *value) String() string {
 	switch v.kind {
 	case kindString:
@@ -93,11 +93,11 @@ func (v *value) number(markers *model.Markers) (float32, error) {
 		if errors.Is(err, strconv.ErrRange) {
 			return 0, errRange(v)
 		}
-		if advice := model.NumberAdvice(text); err != nil && advice != "" {
-			return 0, fmt.Errorf("%s is not a number: %s", v, advice)
-		}
 		if err != nil {
-			return 0, fmt.Errorf("%s is not a number", v)
+			if advice := model.NumberAdvice(text); advice != "" {
+				return 0, fmt.Errorf("%s is not a number: %s", v.String(), advice)
+			}
+			return 0, fmt.Errorf("%s is not a number", v.String())
 		}
 	case kindNested:
 		return 0, errNested
@@ -111,7 +111,7 @@ func (v *value) number(markers *model.Markers) (float32, error) {
 
 var errNested = errors.New("expected a single value, got a list")
 
-func errRange(v *value) error { return fmt.Errorf("%s is out of range for a 32-bit number", v) }
+func errRange(v *value) error { return fmt.Errorf("%s is out of range for a 32-bit number", v.String()) }
 
 // appendText appends the value as it would appear in a categorical column of a data file. isName is set if the category
 // uses the string as a name.
@@ -236,7 +236,7 @@ func (v *value) appendRaw(b []byte, name string) ([]byte, error) {
 		high = 1
 	}
 	if !ok || (!isMinus && n > high) || (isMinus && int64(n) < d.low) {
-		return b, fmt.Errorf("%s is not a valid %s", v, name)
+		return b, fmt.Errorf("%s is not a valid %s", v.String(), name)
 	}
 	return append(b, binary.LittleEndian.AppendUint64(nil, n)[:d.size]...), nil
 }
@@ -259,7 +259,7 @@ func (v *value) float64() (float64, error) {
 	case kindString, kindDecimal:
 		x, err := strconv.ParseFloat(strings.TrimSpace(string(v.text)), 64)
 		if err != nil {
-			return 0, fmt.Errorf("%s is not a number", v)
+			return 0, fmt.Errorf("%s is not a number", v.String())
 		}
 		return x, nil
 	}

@@ -58,6 +58,13 @@ func (b *Builder) Combine(op kernel.Operation, x, y *Array) *Array {
 	}
 	outer, rows := cutRows(outer)
 	result := b.allocate(shape, dims, x, y)
+	if y.isConstant() && len(outer) == 0 && cols.strides == (offsets{1, 1, 1}) && rows.strides == (offsets{cols.size, cols.size, 0}) {
+		if n := rowsPerRun(rows.size, cols.size); n > 1 {
+			y = Constant([]int{n * cols.size}, slices.Repeat(y.buffer.data[y.offset:][:cols.size], n))
+			cols.size *= n
+			rows = loop{rows.size / n, offsets{cols.size, cols.size, 0}}
+		}
+	}
 	b.emit(result, func(f *Frame) {
 		to, left, right := f.at(result), f.at(x), f.at(y)
 		each(outer, offsets{}, func(at offsets) {
@@ -67,6 +74,15 @@ func (b *Builder) Combine(op kernel.Operation, x, y *Array) *Array {
 		})
 	}, x, y).replaces = replaceable(result, x, y)
 	return result
+}
+
+// rowsPerRun returns how many short rows a kernel should take as one, since the end of a row costs as much as several vectors.
+func rowsPerRun(rows, cols int) (n int) {
+	const maxRun = 320
+	for n = max(maxRun/cols, 1); rows%n != 0; {
+		n--
+	}
+	return n
 }
 
 // piecewise returns the concatenation among two operands whose pieces are worth keeping apart, or nil. Linear can use the pieces
