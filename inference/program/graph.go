@@ -6,7 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
+	"github.com/weir-ml/weir/internal/edition"
+	"github.com/weir-ml/weir/internal/kernel"
 	"github.com/weir-ml/weir/internal/kernel/random"
 	"github.com/weir-ml/weir/internal/kernel/raw"
 	"github.com/weir-ml/weir/internal/plugin"
@@ -96,6 +99,43 @@ func (p *Program) compare(m *model.Model, parameters []float32, network model.Ne
 		}
 		if reason != "" {
 			return reason, nil
+		}
+	}
+	if !p.cfg.Schema.Edition.Has(edition.EmptyListChecks) {
+		return "", nil
+	}
+	return p.compareEmptyLists(m, parameters, network, size)
+}
+
+// compareEmptyLists is compare for batches in which every other record has an empty list, or only empty lists. A module often
+// has a branch for those, which tracing omits. It ignores the batches for which the program has no answer either.
+func (p *Program) compareEmptyLists(m *model.Model, parameters []float32, network model.Network, size int) (reason string, err error) {
+	var lists []int
+	for i, e := range m.Embeddings() {
+		if e.Length > 0 {
+			lists = append(lists, i)
+		}
+	}
+	cases := slices.Collect(slices.Chunk(lists, 1))
+	if len(lists) > 1 {
+		cases = append(cases, lists)
+	}
+	for _, emptied := range cases {
+		in, want := p.sampleInputs(m, size), make([]float32, size*m.NumOutputs())
+		for record := 0; record < size; record += 2 {
+			for _, i := range emptied {
+				list := recordsOf(in, record, 1).Embedded[i]
+				clear(list.Values)
+				clear(list.Mask)
+			}
+		}
+		if err := p.Outputs(parameters, in, want); errors.As(err, new(*Fault)) || (err == nil && !kernel.Finite(want)) {
+			continue
+		} else if err != nil {
+			return "", err
+		}
+		if reason := mismatch(network, in, want, m.NumOutputs()); reason != "" {
+			return fmt.Sprintf("if the list %s is empty, %s; replace an 'if' on the values of a tensor by torch.where", m.Embeddings()[emptied[0]].Name, reason), nil
 		}
 	}
 	return "", nil

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/weir-ml/weir/inference/program"
+	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/model"
 )
 
@@ -33,5 +34,17 @@ func TestPythonModulesBecomeGraphs(t *testing.T) {
 				t.Errorf("the graph has %d bytes, and the reason is %q, want %q", len(content), reason, test.reason)
 			}
 		})
+	}
+}
+
+// PG2: a graph must also reproduce the outputs for an empty list, if the module has any.
+func TestPythonGraphIsVerifiedWithEmptyLists(t *testing.T) {
+	for kind, want := range map[string]string{"branch": "if the list items is empty", "where": "", "attention": "", "mean": "", "refusal": ""} {
+		s := schema(2, 3)
+		s.Categories, s.Edition = []string{"each(items)", "city"}, edition.Newest
+		p, d := start(t, program.Config{Program: model.Program{Class: "net:History", Arguments: json.RawMessage(`{"kind": "` + kind + `"}`)}, Schema: s, Seed: 3})
+		if content, reason, err := p.Graph(t.Context(), d); err != nil || (len(content) > 0) != (want == "") || !strings.Contains(reason, want) {
+			t.Errorf("%s: the graph has %d bytes, and the reason is %q (%v), want %q", kind, len(content), reason, err, want)
+		}
 	}
 }

@@ -14,3 +14,6 @@ const (
 	// only add a note to its training job.
 	RefusedResets Edition = 9
 )
+
+// EmptyListChecks is the rule of edition 9 that also verifies the graph of a module with empty lists.
+const EmptyListChecks Edition = 9

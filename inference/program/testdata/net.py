@@ -74,3 +74,26 @@ class Bag(torch.nn.Module):
     def forward(self, x: torch.Tensor) -> torch.Tensor:
         items = torch.tanh(self.items() * self.places + 1) * self.items.mask()[:, :, None]
         return self.out(torch.cat([x, items.sum(1), self.city()], 1))
+
+
+class History(nn.Module):
+    """Pools a list, and treats an empty one in the given way."""
+
+    def __init__(self, inputs: int, outputs: int, kind: str) -> None:
+        super().__init__()
+        self.kind, self.items, self.city = kind, weir.Embedding("items", 4, length=3), weir.Embedding("city", 4)
+        self.attention = nn.MultiheadAttention(4, 2, batch_first=True)
+        self.out = nn.Linear(inputs + 4, outputs)
+
+    def forward(self, x: torch.Tensor) -> torch.Tensor:
+        items, mask = self.items(), self.items.mask()
+        pooled, is_empty = items.sum(1), ~mask.any(1, keepdim=True)
+        if self.kind == "attention":
+            pooled = self.attention(self.city()[:, None], items, items, key_padding_mask=~mask, need_weights=False)[0][:, 0]
+        elif self.kind == "mean":
+            pooled = pooled / mask.sum(1, keepdim=True)
+        elif self.kind == "refusal" and is_empty.any():
+            raise ValueError("a list is empty")
+        elif self.kind == "where" or is_empty.any():
+            pooled = torch.where(is_empty, 1.0, pooled)
+        return self.out(torch.cat([x, pooled], 1))

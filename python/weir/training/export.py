@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 import io
+import math
 import re
 import sys
 import warnings
@@ -72,6 +73,19 @@ def _unflatten(tensor: torch.Tensor, dim: int, sizes: Sequence[int]) -> torch.Te
     return tensor.reshape(*tensor.shape[:dim], *sizes, *tensor.shape[dim + 1 :])
 
 
+_attention = torch.nn.functional.scaled_dot_product_attention
+
+
+def _guarded_attention(
+    query: torch.Tensor, key: torch.Tensor, value: torch.Tensor, attn_mask: torch.Tensor | None = None, *args: Any, **kwargs: Any
+) -> torch.Tensor:
+    """Replace `scaled_dot_product_attention`, whose graph gives NaN instead of 0 if an additive mask hides all keys."""
+    result = _attention(query, key, value, attn_mask, *args, **kwargs)
+    if attn_mask is None or not attn_mask.is_floating_point():
+        return result
+    return result.masked_fill(attn_mask.amax(-1, keepdim=True) == -math.inf, 0)
+
+
 def _export(function: _Function, names: Sequence[str], inputs: Sequence[torch.Tensor]) -> bytes:
     """Call the TorchScript exporter, which takes 0.1 s and needs no other package. The newer exporter takes 10 s."""
     file = io.BytesIO()
@@ -80,7 +94,8 @@ def _export(function: _Function, names: Sequence[str], inputs: Sequence[torch.Te
     # On failure, the exporter prints the whole graph.
     no_graph_dump = mock.patch.object(torch._C, "_jit_is_onnx_log_enabled", None, create=True)
     dynamic_unflatten = mock.patch.object(torch.Tensor, "unflatten", _unflatten)
-    with _without_onnx_package(), no_graph_dump, dynamic_unflatten, warnings.catch_warnings(), torch.random.fork_rng(devices=[]):
+    guarded = mock.patch.object(torch.nn.functional, "scaled_dot_product_attention", _guarded_attention)
+    with _without_onnx_package(), no_graph_dump, dynamic_unflatten, guarded, warnings.catch_warnings(), torch.random.fork_rng(devices=[]):
         warnings.simplefilter("ignore")  # The warnings concern the exporter itself, and shapes that the module inspects.
         torch.onnx.export(
             function,
