@@ -1,6 +1,7 @@
 package worker_test
 
 import (
+	"context"
 	"os"
 	"testing"
 
@@ -26,7 +27,8 @@ func withOutlier(t *testing.T, path string) dataloader.Dataset {
 	if err != nil {
 		t.Fatal(err)
 	}
-	data, _, err := dataloader.Describe(t.Context(), worker.OpenFile, dataloader.Description{
+	// The context of t must not be used in the bubble of a scenario.
+	data, _, err := dataloader.Describe(context.Background(), worker.OpenFile, dataloader.Description{
 		Files: []dataloader.File{{Path: path}}, Label: "class", Holdout: 0.2, Seed: 1, Normalize: "none",
 	})
 	if err != nil {

@@ -22,14 +22,11 @@ func Expect(ctx context.Context, m Model, source dataloader.Source, open dataloa
 	}
 	p := n.predictor
 	tables := streamedTables(p)
-	var tableBytes, fileBytes int64
+	var tableBytes int64
 	for _, table := range tables {
 		tableBytes += table.Bytes()
 	}
-	for _, f := range source.Files {
-		fileBytes += f.Bytes
-	}
-	if tables == nil || tableBytes <= parseCost*fileBytes {
+	if tables == nil || tableBytes <= parseCost*sizeOf(source) {
 		return
 	}
 	keys, err := model.BindCategories(p.Categories, func(name string) (int, error) { return slices.Index(p.Columns, name), nil })
@@ -47,6 +44,26 @@ func Expect(ctx context.Context, m Model, source dataloader.Source, open dataloa
 		}
 		return nil
 	})
+}
+
+// WorkingBytes estimates the memory for the rows that the records of a source need of a model's tables on disk.
+func WorkingBytes(m Model, source dataloader.Source) (bytes int64) {
+	const bytesPerValue = 6
+	n, ok := m.(*native)
+	if !ok {
+		return 0
+	}
+	for _, table := range streamedTables(n.predictor) {
+		bytes += table.WorkingBytes(sizeOf(source) / bytesPerValue)
+	}
+	return bytes
+}
+
+func sizeOf(source dataloader.Source) (bytes int64) {
+	for _, f := range source.Files {
+		bytes += f.Bytes
+	}
+	return bytes
 }
 
 // streamedTables returns the tables of a model that benefit from knowing the keys of their lookups in advance.

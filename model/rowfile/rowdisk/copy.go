@@ -41,6 +41,13 @@ type mapping struct {
 // Bytes returns the size of the table with float32 values.
 func (c *Copy) Bytes() int64 { return rowfile.TableBytes(c.Rows, c.Dimension) }
 
+// WorkingBytes estimates the rows that lookups of some categorical values read. Unless they fit into memory, nearly every lookup waits
+// for the disk, because the rows are in the order of their hashes.
+func (c *Copy) WorkingBytes(values int64) int64 {
+	const valuesPerRow = 8
+	return rowfile.TableBytes(min(c.Rows, values/valuesPerRow), c.Dimension)
+}
+
 // Expect announces keys that will be looked up. It has no effect after the first lookup. It is safe for concurrent use.
 func (c *Copy) Expect(keys []uint64) { c.expect(keys, c.Rows/4) }
 

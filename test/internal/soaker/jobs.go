@@ -323,7 +323,8 @@ var jobs = []job{
 	{name: "torch-examples", minutes: 3, contents: "the examples with PyTorch, and the benchmarks beside it at a small size", tests: e2e(`
 		TestPythonStagedExampleEndsInAHuggingFaceDirectory TestPythonLanguageModelExampleEndsInAHuggingFaceDirectory
 		TestPythonChatExampleMatchesTransformers TestPythonRewindExampleRecoversFromItsRecord TestPythonTransformerReadsSessions
-		TestPythonBenchmarkTrainsTheSameModelAsItsPeer TestPythonTransformerBenchmarkAgreesWithDDP`)},
+		TestPythonBenchmarkTrainsTheSameModelAsItsPeer TestPythonTransformerBenchmarkAgreesWithDDP
+		TestPythonBenchmarkOfModulesAgreesWithItsPeer`)},
 	{name: "portable", minutes: 4, contents: "the tutorials and a module with the code for macOS, and without /proc", tests: map[string]string{
 		"test/e2e":      "TestPythonTutorialsOnPortablePaths",
 		"test/portable": "TestPythonModuleOnPortablePaths",

@@ -59,7 +59,11 @@ func openBlockBatches(ctx context.Context, step Step, data dataloader.Dataset, b
 	table.Reserve(plan, threads)
 	source := &blockBatches{BlockTable: table, step: step, data: data, lead: int(table.Lead(plan)) * threads * plan.Batch}
 	if err = CheckTable(ctx, step, data); err == nil { // The metrics keep the score of every record.
-		err = RequireMemory(step.Spec, inferenceBytes(b.Spec, m)+evaluation.Memory(data.Records)+cached+cached/2)
+		bytes := inferenceBytes(b.Spec, m) + evaluation.Memory(data.Records) + cached + cached/2
+		for _, rows := range streamedTables(b) {
+			bytes += rows.WorkingBytes(data.TableBytes() / 4)
+		}
+		err = RequireMemory(step.Spec, bytes)
 	}
 	if err == nil && (b.Rows != nil || b.RowReader != nil) {
 		source.rows, source.dimension = b.Table(), m.Tables()[0].Dimension

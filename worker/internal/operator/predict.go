@@ -20,6 +20,9 @@ import (
 // maxProbabilities is the largest number of classes for which each class gets a probability column.
 const maxProbabilities = 100
 
+// batchesBytes is the memory of the batches in progress and of a section of the output.
+const batchesBytes = 96 << 20
+
 // Predict implements the "predict" operator, which appends a model's prediction to each record of a table.
 var Predict = define("predict", withWorkers(runPredict))
 
@@ -66,6 +69,9 @@ func runPredict(ctx context.Context, step Step, config workflow.PredictConfig) (
 	}
 	progress := resumable[predictProgress](ctx, step, output, fingerprint)
 	p.source.Files = withBytes(ctx, step, files)
+	if err := RequireMemory(step.Spec, stepBytes+batchesBytes+scoring.WorkingBytes(m, p.source)); err != nil {
+		return nil, err
+	}
 	scoring.Expect(ctx, m, p.source, p.open)
 	if err := p.run(ctx, step, output, progress); err != nil {
 		return nil, err

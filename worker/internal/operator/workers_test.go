@@ -15,6 +15,7 @@ import (
 	"sync"
 	"testing"
 
+	weirv1 "github.com/weir-ml/weir/api/weir/v1"
 	"github.com/weir-ml/weir/dataloader"
 	"github.com/weir-ml/weir/internal/edition"
 	"github.com/weir-ml/weir/internal/test/budget"
@@ -207,6 +208,21 @@ func TestSegmentsCoverADataset(t *testing.T) {
 			if want := readIDs(data.Source(), nil); !slices.Equal(got, want) {
 				t.Errorf("%v, %s: got %v, want %v", settings, name, got, want)
 			}
+		}
+	}
+}
+
+// Random lookups in a table on disk would otherwise wait for it all the time.
+func TestDefaultMemoryGrowsWithTheRowsOnDisk(t *testing.T) {
+	budget.FullOnly(t)
+	c := newClicks(t, 12_000, func(*workflow.SplitConfig) {})
+	trained := c.model(t, model.Spec{Factors: 255}, 66_000)
+	for name, config := range map[string]any{"evaluate": workflow.EvaluateConfig{Model: trained, Data: c.test}, "predict": c.predicting(trained)} {
+		step := c.step(t, config)
+		step.Spec.MemoryGrows, step.Spec.Resources = true, &weirv1.Resources{MemoryBytes: 160 << 20}
+		const rowBytes = 12_000 * 39 / 8 * 1024
+		if _, err := operator.Lookup(name)(t.Context(), step); operator.NeededMemory(err) < 128<<20+rowBytes {
+			t.Errorf("%s: got %v, want a request for memory that includes the rows", name, err)
 		}
 	}
 }
