@@ -111,7 +111,9 @@ func (v *value) number(markers *model.Markers) (float32, error) {
 
 var errNested = errors.New("expected a single value, got a list")
 
-func errRange(v *value) error { return fmt.Errorf("%s is out of range for a 32-bit number", v.String()) }
+func errRange(v *value) error {
+	return fmt.Errorf("%s is out of range for a 32-bit number", v.String())
+}
 
 // appendText appends the value as it would appear in a categorical column of a data file. isName is set if the category
 // uses the string as a name.
