@@ -145,9 +145,10 @@ func (c *CaseCheck) knownValues(ctx context.Context, category model.Category, va
 	}
 	binding.UseMarkers(p.Markers, p.Bundle.Schema.Quantities)
 	var keys []uint64
+	var readable []string // The model reports the others, with their records.
 	for _, value := range values {
-		if keys, _, err = binding.Read(keys, []string{value}); err != nil {
-			return nil, err
+		if more, _, err := binding.Read(keys, []string{value}); err == nil {
+			keys, readable = more, append(readable, value)
 		}
 	}
 	known := make(map[string]bool)
@@ -157,7 +158,7 @@ func (c *CaseCheck) knownValues(ctx context.Context, category model.Category, va
 		if err := p.Bundle.TableAt(i).ReadRows(ctx, rows, keys, func(index int) { isUnknown[index] = true }); err != nil {
 			return nil, err
 		}
-		for j, value := range values {
+		for j, value := range readable {
 			known[value] = known[value] || !isUnknown[j]
 		}
 	}

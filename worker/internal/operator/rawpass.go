@@ -138,10 +138,10 @@ func (r rawScorer[R]) read(
 	if err != nil {
 		return 0, DataError(err)
 	}
-	if err := caseError(ctx, check); err != nil {
+	if err := flush(); err != nil {
 		return 0, err
 	}
-	return (records + size - 1) / size, flush()
+	return (records + size - 1) / size, caseError(ctx, check)
 }
 
 func (r rawScorer[R]) predict(ctx context.Context, b *recordBatch) (err error) {
