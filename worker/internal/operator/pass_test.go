@@ -89,6 +89,7 @@ func TestSharedPassEqualsOneWorker(t *testing.T) {
 			g.computed.Store(0)
 			count, passes := 2+r.IntN(7), 1+r.IntN(2)
 			ctx, stop := context.WithCancel(t.Context())
+			defer stop()
 			var running sync.WaitGroup
 			for index := range count {
 				lifetime := r.IntN(15)
