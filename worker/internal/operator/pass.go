@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/klauspost/compress/s2"
+	"github.com/klauspost/compress/zstd"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/weir-ml/weir/internal/wait"
@@ -174,7 +174,7 @@ func (s sharedPass[R]) storeSegment(ctx context.Context, segment int) (hasFailed
 	uploads, ctx := errgroup.WithContext(ctx)
 	uploads.SetLimit(partRequests)
 	w := &partWriter[R]{part: -1, isWanted: isWanted, store: func(name string, content []byte) {
-		uploads.Go(func() error { return s.workers.store.Put(ctx, s.prefix(segment)+name, s2.Encode(nil, content)) })
+		uploads.Go(func() error { return s.workers.store.Put(ctx, s.prefix(segment)+name, zstd.EncodeTo(nil, content)) })
 	}}
 	w.advance()
 	batches, err := s.compute(ctx, segment, func(batch int) bool { return isWanted(batch / s.partBatches) }, func(result R) error {
@@ -280,7 +280,7 @@ func (s sharedPass[R]) fetch(ctx context.Context, part *fetchedPart[R]) error {
 	if err != nil {
 		return err
 	}
-	if content, err = s2.Decode(nil, content); err != nil {
+	if content, err = zstd.DecodeTo(nil, content); err != nil {
 		return err
 	}
 	for decoder := gob.NewDecoder(bytes.NewReader(content)); ; {
