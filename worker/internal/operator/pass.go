@@ -21,7 +21,7 @@ import (
 const (
 	// partRequests is the number of parts that a worker writes, or reads, at a time.
 	partRequests = 4
-	maxPartBytes = 2 << 30
+	maxPartBytes = 1 << 30 // also the limit of zstd.DecodeTo
 	// lastSuffix ends the key of a segment's last part.
 	lastSuffix = ".last"
 	// The pause between two looks for a part doubles from minPartPause to maxPartPause.
