@@ -135,7 +135,8 @@ func (p *Program) compareEmptyLists(m *model.Model, parameters []float32, networ
 			return "", err
 		}
 		if reason := mismatch(network, in, want, m.NumOutputs()); reason != "" {
-			return fmt.Sprintf("if the list %s is empty, %s; replace an 'if' on the values of a tensor by torch.where", m.Embeddings()[emptied[0]].Name, reason), nil
+			name := m.Embeddings()[emptied[0]].Name
+			return fmt.Sprintf("if the list %s is empty, %s; replace an 'if' on the values of a tensor by torch.where", name, reason), nil
 		}
 	}
 	return "", nil
