@@ -108,7 +108,7 @@ func (p *Program) compare(m *model.Model, parameters []float32, network model.Ne
 }
 
 // compareEmptyLists is compare for batches in which every other record has an empty list, or only empty lists. A module often
-// has a branch for those, which tracing omits. It ignores the batches for which the program has no answer either.
+// has a branch for those, which tracing omits. It ignores the batches for which the program fails or returns NaN.
 func (p *Program) compareEmptyLists(m *model.Model, parameters []float32, network model.Network, size int) (reason string, err error) {
 	var lists []int
 	for i, e := range m.Embeddings() {

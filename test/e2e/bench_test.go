@@ -59,7 +59,7 @@ func TestBenchmarksPrintWellFormedRows(t *testing.T) {
 
 func TestClicksBenchmarkMeasuresBothRounds(t *testing.T) {
 	if runtime.GOOS != "linux" {
-		t.Skip("SKIPPED: needs /proc")
+		t.Skip("SKIPPED: the benchmark reads CPU time from /proc, which only Linux has")
 	}
 	const command = "bench clicks --records 4000 --server-memory auto --latency 1ms --compare --downsample 0.5 --next-day 0.2 --peers none --only total -o json"
 	r := run(t, weirBinary(t), os.Environ(), strings.Fields(command)...)
@@ -82,7 +82,7 @@ func TestClicksBenchmarkMeasuresBothRounds(t *testing.T) {
 func TestPythonBenchmarkOfModulesAgreesWithItsPeer(t *testing.T) {
 	soak.Only(t)
 	if runtime.GOOS != "linux" {
-		t.Skip("SKIPPED: needs /proc")
+		t.Skip("SKIPPED: the benchmark reads CPU time from /proc, which only Linux has")
 	}
 	environment := append(os.Environ(), "WEIR_PYTHON="+python.With(t, "torch", "onnx", "onnxruntime"))
 	r := run(t, weirBinary(t), environment, "bench", "modules", "--only", "din,plain/grpc/32", "--seconds", "0.5", "-o", "json")
@@ -130,7 +130,7 @@ func TestPythonBenchmarkTrainsTheSameModelAsItsPeer(t *testing.T) {
 func TestPythonTransformerBenchmarkAgreesWithDDP(t *testing.T) {
 	soak.Only(t)
 	if runtime.GOOS != "linux" {
-		t.Skip("SKIPPED: needs /proc")
+		t.Skip("SKIPPED: the benchmark reads CPU time from /proc, which only Linux has")
 	}
 	environment := append(os.Environ(), "WEIR_PYTHON="+python.With(t, "torch"))
 	r := run(t, weirBinary(t), environment, "bench", "transformer", "--size", "tiny", "--steps", "4", "--only", "/memory", "-o", "json")

@@ -32,7 +32,7 @@ func (e lostBaseError) Error() string { return string(e) }
 // fileResult is the result of a pass for one row file.
 type fileResult struct {
 	Entry rowfile.Entry
-	// Levels is the number of levels of the base that Changes lies on, or 0 if the file is stored whole.
+	// Levels is the number of levels of the base below Changes, or 0 if the file is stored whole.
 	Levels  int
 	Changes rowfile.Stored
 	// Held is nil if the file is in the directory.
@@ -237,7 +237,7 @@ func (w *rowWriter) writeFiles(ctx context.Context, files []int, source rowSourc
 
 func (w *rowWriter) part(i int) rowfile.Part { return rowfile.Part{Index: i, Count: w.numFiles} }
 
-// decide sets the levels of the base that the layer lies on. Only the first call has an effect.
+// decide sets the levels of the base below the layer. Only the first call has an effect.
 func (w *rowWriter) decide(levels int) {
 	w.decision.Do(func() {
 		w.levels = levels
